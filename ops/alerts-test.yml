@@ -406,3 +406,17 @@ tests:
               summary: A linked stream is more than five minutes behind.
               description: orders is 400 seconds behind eu.
               runbook_url: docs/alerts.md#liftbridgelinkbehind
+
+  - interval: 1m
+    input_series:
+      - {series: 'liftbridge_link_failover_ready{link="eu",kind="switch"}', values: 0+0x40}
+      - {series: 'liftbridge_link_failover_ready{link="eu",kind="takeover"}', values: 1+0x20 0+0x19}
+    alert_rule_test:
+      - alertname: LiftbridgeFailoverNotReady
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, link: eu, kind: switch}
+            exp_annotations:
+              summary: A failover to this cluster would not work.
+              description: The link eu is not ready for a switch.
+              runbook_url: docs/alerts.md#liftbridgefailovernotready

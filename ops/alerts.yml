@@ -245,3 +245,12 @@ groups:
           summary: A linked stream is more than five minutes behind.
           description: "{{ $labels.stream }} is {{ $value }} seconds behind {{ $labels.link }}."
           runbook_url: docs/alerts.md#liftbridgelinkbehind
+
+      - alert: LiftbridgeFailoverNotReady
+        expr: min by (job, link, kind) (liftbridge_link_failover_ready) == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: A failover to this cluster would not work.
+          description: "The link {{ $labels.link }} is not ready for a {{ $labels.kind }}."
+          runbook_url: docs/alerts.md#liftbridgefailovernotready

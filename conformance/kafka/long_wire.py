@@ -23,6 +23,8 @@ class LongWire:
     def __init__(self, cleanup: ExitStack, log: Path, round_trip: float, loss: float) -> None:
         name, net = f"lbw{os.getpid() % 100_000}", f"10.214.{os.getpid() % 250}"
         self.far, self.near_by, self.enter = f"{net}.2", f"{net}.6", ["ip", "netns", "exec", name]
+        # The address by which the namespace reaches this side over the wire.
+        self.home = f"{net}.1"
         run("ip", "netns", "add", name)
         cleanup.callback(run, "ip", "netns", "del", name)
         command = [sys.executable, __file__, name, str(round_trip / 2), str(loss)]

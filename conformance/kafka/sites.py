@@ -39,14 +39,17 @@ def log_of(broker, partition=0, stream="orders", **more):
 
 
 class Proxy:
-    """Leads to a server on loopback. It counts the bytes that come back, can limit their rate, and can be cut."""
+    """Leads to a server on loopback. It counts the bytes that come back, can limit their rate, be cut and moved."""
 
     def __init__(self, cleanup, target, bytes_per_second=None):
-        self.target, self.bytes_per_second = target.split(":"), bytes_per_second
+        self.target = target
+        self.bytes_per_second = bytes_per_second
         self.is_cut, self.answer_bytes, self.writers = False, 0, []
         self.loop = asyncio.new_event_loop()
         listener = self.loop.run_until_complete(asyncio.start_server(self.serve, "127.0.0.1", 0))
-        self.grpc = f"127.0.0.1:{listener.sockets[0].getsockname()[1]}"
+        self.address = f"127.0.0.1:{listener.sockets[0].getsockname()[1]}"
+        # With this, it stands for a server in `link`.
+        self.grpc = self.address
         threading.Thread(target=self.loop.run_forever, daemon=True).start()
         cleanup.callback(self.loop.call_soon_threadsafe, listener.close)
 
@@ -55,11 +58,22 @@ class Proxy:
         while is_cut and self.writers:
             self.loop.call_soon_threadsafe(self.writers.pop().transport.abort)
 
+    def lead_to(self, target):
+        """Ends all connections. New ones go to this address, or with `None` nowhere."""
+
+        async def move():
+            self.target = target
+            while self.writers:
+                self.writers.pop().transport.abort()
+
+        asyncio.run_coroutine_threadsafe(move(), self.loop).result()
+
     async def serve(self, asked, answers):
         try:
-            if not self.is_cut:
-                answered, questions = await asyncio.open_connection(*self.target)
-                self.writers += [answers, questions]
+            if self.target and not self.is_cut:
+                self.writers.append(answers)
+                answered, questions = await asyncio.open_connection(*self.target.split(":"))
+                self.writers.append(questions)
                 await asyncio.gather(self.carry(asked, questions, False), self.carry(answered, answers, True))
         except OSError:
             pass

@@ -1,4 +1,7 @@
-"""A mirror over a round trip of 200 ms, beside one plain TCP connection on the same wire. Messages do not compress."""
+"""Links over a round trip of 200 ms: a mirror beside one plain TCP connection, and a switch of many streams.
+
+Messages do not compress.
+"""
 
 import os
 import socket
@@ -10,10 +13,11 @@ from contextlib import closing, suppress
 
 import pytest
 from brokers import Liftbridge, background
-from clients import config, consumer, produce
-from confluent_kafka import Producer, TopicPartition
+from clients import Admin, config, consumer, produce, result
+from confluent_kafka import ConsumerGroupTopicPartitions, Producer, TopicPartition
+from confluent_kafka.admin import NewTopic
 from long_wire import LongWire
-from server import DEADLINE, MIB
+from server import DEADLINE, MIB, wait_until
 from sites import status, wait_for_state
 
 pytestmark = [pytest.mark.speed, pytest.mark.skipif(os.geteuid() != 0, reason="namespaces need root")]
@@ -24,6 +28,8 @@ ROUNDS = 3
 WARM_SECONDS, SECONDS = 5, 10
 BACKLOG_BYTES = 400 * MIB
 VALUE_BYTES = 16 * 1024
+SWITCHED_STREAMS = [f"orders-{number}" for number in range(1000)]
+SWITCH_SECONDS_MAX = 30
 SENDER = """
 import contextlib, socket
 listener = socket.create_server(("", 5000))
@@ -43,6 +49,14 @@ class FarServer(Liftbridge):
 
     def command(self, *flags):
         return [*self.enter, *("0.0.0.0:9292" if it == self.grpc else it for it in super().command(*flags))]
+
+
+class NearServer(Liftbridge):
+    """A server that the far one reaches by the wire."""
+
+    def __init__(self, directory, wire):
+        super().__init__(directory, {})
+        self.grpc = f"{wire.home}:9292"
 
 
 def steady_rate(byte_count):
@@ -117,3 +131,52 @@ def test_a_mirror_fills_a_long_wire(start_server, watched, cleanup, tmp_path, re
     lag = median_lag(eu, us, mirror / 10)
     record_property(f"loss {loss}, median lag at a tenth of that", f"{lag * 1000:.0f} ms")
     assert mirror >= 0.7 * tcp and (loss or lag < ROUND_TRIP + 0.05)
+
+
+def advance_each_stream(server, position):
+    """Adds a message to each stream, and commits the position behind it for the group of the stream's name."""
+    producer = Producer(config(server))
+    offsets = []
+    for stream in SWITCHED_STREAMS:
+        producer.produce(stream, b"order", on_delivery=lambda error, message: offsets.append(error or message.offset()))
+    assert producer.flush(DEADLINE) == 0
+    assert offsets == [position - 1] * len(SWITCHED_STREAMS)
+    admin = Admin(server)
+    for stream in SWITCHED_STREAMS:
+        group = ConsumerGroupTopicPartitions(stream, [TopicPartition(stream, 0, position)])
+        result(admin.alter_consumer_group_offsets([group]))
+
+
+def positions_of_groups(server):
+    admin = Admin(server)
+    asked = [admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(it)]) for it in SWITCHED_STREAMS]
+    return {it.topic: it.offset for answer in asked for it in result(answer).topic_partitions}
+
+
+def test_a_thousand_streams_switch_with_their_groups(watched, cleanup, tmp_path, record_property):
+    wire = LongWire(cleanup, tmp_path / "wire.log", ROUND_TRIP, 0)
+    eu = watched(FarServer(tmp_path / "eu", wire))
+    us = watched(NearServer(tmp_path / "us", wire))
+    eu.start()
+    us.start()
+    admin = Admin(eu)
+    topics = [NewTopic(stream, 1) for stream in SWITCHED_STREAMS]
+    for creation in admin.create_topics(topics, operation_timeout=DEADLINE, request_timeout=DEADLINE).values():
+        creation.result(DEADLINE)
+    advance_each_stream(eu, 1)
+    us.admin("links", "add", "eu", "--servers", f"{wire.far}:9292", "--plaintext")
+    eu.admin("links", "add", "us", "--servers", us.grpc, "--plaintext")
+    us.admin("links", "mirror", "eu", "orders*")
+    wait_until(lambda: positions_of_groups(us) == dict.fromkeys(SWITCHED_STREAMS, 1), "the first positions")
+    advance_each_stream(eu, 2)
+
+    began = time.monotonic()
+    us.admin("links", "switch", "--link", "eu")
+    seconds = time.monotonic() - began
+
+    record_property("a switch of 1,000 streams with 1,000 groups", f"{seconds:.1f} s")
+    states = {row["stream"]: row["state"] for row in us.shown("links", "status") if row["stream"]}
+    assert states == dict.fromkeys(SWITCHED_STREAMS, "writable")
+    assert positions_of_groups(us) == dict.fromkeys(SWITCHED_STREAMS, 2)
+    advance_each_stream(us, 3)
+    assert seconds < SWITCH_SECONDS_MAX

@@ -202,7 +202,7 @@ def test_all_kinds_of_readers_go_on_after_a_takeover_and_the_source_rejoins(new_
 
     us.a.admin("links", "takeover", "orders", "--yes")
     described = tool("consumer.group.ConsumerGroupCommand", us, "--describe", "--group", "java")
-    assert described.split("orders")[1].split()[:4] == ["0", str(21 + GAP), str(21 + GAP), "0"]
+    assert described.split("orders")[1].split()[:4] == ["0", "21", "21", "0"]
     produce(us, "orders", numbered(range(25, 30)))
     read_on(us, range(25, 30))
 
@@ -280,7 +280,8 @@ def test_a_group_before_a_marker_has_no_lag_after_a_takeover(start_server, clean
     wait_until(lambda: committed(us, "billing", "orders") == 1 and status(us)[0]["lag_messages"] == 0, "the position")
     proxy.cut()
     us.admin("links", "takeover", "orders", "--yes")
-    assert committed(us, "billing", "orders") == produce(us, "orders", ["b"])[0].offset() > GAP
+    assert committed(us, "billing", "orders") == 2
+    assert produce(us, "orders", ["b"])[0].offset() == committed(us, "billing", "orders") > GAP
 
 
 def test_a_merge_that_waits_for_a_transaction_says_so_and_holds_up_no_mirror(start_server, cleanup):

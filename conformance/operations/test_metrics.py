@@ -182,6 +182,7 @@ def test_the_page_of_a_cluster_is_valid_and_right_and_has_all_that_is_read_from_
     mirror.admin("links", "add", "eu", "--servers", cluster.a.grpc)
     mirror.admin("links", "mirror", "eu", "weather")
     wait_until(lambda: Page(mirror).values("liftbridge_link_up", stream="weather") == [1], "the mirror")
+    wait_until(lambda: Page(mirror).values("liftbridge_link_failover_ready", kind="switch") == [0], "the check")
     lossy = start_with_lost_message(new_server)
     # Only a server that works for a queue shows whether its copies are stuck.
     cluster.a.admin("queues", "work", "jobs", "--count", "1", "--exec", "cat")

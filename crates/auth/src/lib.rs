@@ -17,6 +17,7 @@ mod login;
 mod owner;
 mod quotas;
 mod rules;
+mod shell;
 mod state;
 
 pub use authorized::Authorized;
@@ -33,7 +34,8 @@ pub use quotas::{Bucket, Holder, InvalidHolder, Limit, Network, Quota, Ticket};
 pub use rules::{
     Action, ActionSet, Explanation, InvalidRule, Kind, Named, Policy, Resource, Rights, Rule, Scope, Target, check_name,
 };
+pub use shell::shell_word;
 pub use state::{
-    AccessChange, AccessMode, AccessRejection, AccessState, CHANGED_RULES_MAX, Member, RejectionKind, TokenKey, User,
-    UserWrite,
+    AccessChange, AccessLists, AccessMode, AccessRejection, AccessState, CHANGED_RULES_MAX, Member, RejectionKind,
+    TokenKey, User, UserWrite,
 };

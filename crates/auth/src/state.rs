@@ -5,6 +5,7 @@
 
 mod apply;
 mod change;
+mod lists;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +19,7 @@ use liftbridge_types::Timestamp;
 
 pub use apply::CHANGED_RULES_MAX;
 pub use change::{AccessChange, AccessRejection, RejectionKind, UserWrite};
+pub use lists::AccessLists;
 
 use crate::login::{DecoyKey, PublicKey, Verifiers};
 use crate::quotas::{Holder, Quota};

@@ -30,6 +30,7 @@
 mod calls;
 mod checkpoints;
 mod disks;
+mod gaps;
 mod imports;
 mod inflows;
 mod jobs;

@@ -125,6 +125,9 @@ pub enum ChangeStreamError {
     /// The settings of an internal stream were to be changed.
     #[error("Stream is reserved: the servers rely on its settings. Only its replicas can be changed")]
     ReservedSettings,
+    /// The settings would make the stream an unfit copy of its source in another cluster.
+    #[error("{0}")]
+    Linked(String),
     /// The stream is to be encrypted, and this server has no master key.
     #[error("Failed on preconditions for stream's encryption handler: {0}; set `encryption.key.file` there")]
     NoMasterKey(InvalidMasterKey),
@@ -151,6 +154,7 @@ pub enum ChangeStreamError {
 
 classes!(ChangeStreamError, metadata Metadata {
     Self::Reserved | Self::ReservedSettings => BadName.because("reserved"),
+    Self::Linked(_) => WrongState.because("readonly"),
     Self::NoMasterKey(_) => WrongState.because("no-master-key"),
     Self::Level(_) => WrongState.because("feature-level"),
     Self::Minimum(_) => Invalid.because("minimum-above-replicas"),

@@ -2,5 +2,7 @@
 
 mod cluster;
 mod groups;
+mod mirrors;
 
 pub use cluster::{AdvertiseError, KafkaNode};
+pub use mirrors::{FirstStream, MirroredStream};

@@ -111,7 +111,7 @@ pub use errors::{
 pub use external_subscribers::{AckInbox, ExternalSubscribers, InboxAcks, OutboundMessage};
 pub use follow::TransferPace;
 pub use inflows::Copier;
-pub use kafka::{AdvertiseError, KafkaNode};
+pub use kafka::{AdvertiseError, FirstStream, KafkaNode, MirroredStream};
 pub use liftbridge_coordinator::{CoordinatorError, Holdings, SharedTable, SharedTables, TableUse, WARNING_PREFIX};
 pub use liftbridge_groups::cursors::{
     ConnectionId, CursorError, CursorName, FetchCursor, FoundCursor, GroupPartition, InTransaction, InvalidCursorName,
@@ -126,6 +126,7 @@ pub use liftbridge_groups::members::{
     ReportCoordinator, UnreadPartitions,
 };
 pub use liftbridge_groups::view::MemberView;
+pub use liftbridge_groups::{CopiedPosition, OutputIds};
 pub use liftbridge_metadata_raft::QueueOwner;
 pub use liftbridge_partition::{
     AckRefusal, Acked, BatchDelivery, BatchRefusal, ChangeKeys, CheckedBatch, Classified, Copies, DamagedTier,
@@ -133,13 +134,13 @@ pub use liftbridge_partition::{
     MetadataUnavailable, NoMajority, PartitionLinks, PartitionMessage, PartitionRoute, PartitionStatus, ProducerLimits,
     ProducersQuery, ProducersReport, Publish, PublishError, PublishOutcome, PublishReply, QueuedOutcome, ReadBatches,
     ReadClient, ReadFailure, ReadOutcome, Refusals, RefusedMessage, ReplyQueue, ServerShortage, StartPosition,
-    StopPosition, StreamMetrics, StreamPolicy, SubscribeError, SubscriptionEnd, SyncRules, Writer, record_bytes,
-    record_copy, record_memory_bytes, topic_config,
+    StopPosition, StreamMetrics, StreamPolicy, SubscribeError, SubscriptionEnd, SwitchPhase, SyncRules, Writer,
+    record_bytes, record_copy, record_memory_bytes, topic_config,
 };
-pub use link_service::{DegradedLink, LinkService};
+pub use link_service::{DegradedLink, FailoverReadiness, LinkService};
 pub use links::{
-    CopiedState, PositionCopy, PositionKind, Positions, QueueDefinition, QueueReplays, ReplaysCopy, ReplaysOutcome,
-    SharedLetters,
+    CopiedState, FoundPositions, Outputs, PositionCopy, PositionKind, Positions, QueueDefinition, QueueReplays,
+    ReplaysCopy, ReplaysOutcome, SharedLetters,
 };
 pub use own_streams::AuditStreamError;
 pub use peers::calls::{self, ProposeAnswer, StoredPosition};
@@ -152,7 +153,8 @@ pub use queues::{
     BlockedQueue, CopyRight, DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, Discard, GiveQueue,
     IfGone, PutQueue, PutQueueMode, QueuePartition, QueuePlan, QueueWorker, ReadDeadLetters, RemoveQueue, Replay,
     ReplayObstacle, SETTLE_TICKETS_MAX, SeekQueue, SeekTo, SettleResult, StoredDeadLetter, StreamsChange,
-    TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage, UseQueue, named_streams, rights_for_copies, targets_of,
+    TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage, UseQueue, named_streams, own_streams_of, rights_for_copies,
+    targets_of,
 };
 pub use read::{
     JoinGroupError, LeaveGroupError, LedPartition, NotLed, PartitionMove, ReportCoordinatorError, SeekMode,

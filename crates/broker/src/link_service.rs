@@ -1,8 +1,13 @@
 //! The port to the links. They run above the broker, because they are clients of other clusters.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use liftbridge_types::LinkedStream;
+use liftbridge_metadata_raft::CataloguedStream;
+use liftbridge_types::{LinkedStream, PartitionId, StreamSettings};
+
+use crate::kafka::MirroredStream;
 
 /// The links on this server.
 pub trait LinkService: Send + Sync {
@@ -18,8 +23,23 @@ pub trait LinkService: Send + Sync {
     /// One entry for each row of the local status that needs an operator.
     fn degraded_links(&self) -> Vec<DegradedLink>;
 
+    /// What the last check has found for each link with mirrors. Empty unless this server is the controller.
+    fn failover_readiness(&self) -> Vec<FailoverReadiness>;
+
     /// Whether the registry was taken over, and has not yet skipped the ids that its former source may have given out.
     fn has_to_skip_schema_ids(&self) -> bool;
+
+    /// What the partitions of a stream have to remember when it is restored with these pointers.
+    fn restored_values(&self, stream: &CataloguedStream) -> BTreeMap<PartitionId, Bytes>;
+
+    /// The streams that are mirrors, or have been.
+    fn mirrored_streams(&self) -> Vec<MirroredStream>;
+
+    /// Whether a failover has moved this queue to another cluster, so that it must not deliver from the stream here.
+    fn has_queue_moved(&self, stream: &str, queue: &str) -> bool;
+
+    /// Why a client must not give these settings to a stream, if they would make it an unfit copy of its source.
+    fn objection_to_settings(&self, stream: &str, wanted: &StreamSettings) -> Option<String>;
 }
 
 /// A link that needs an operator, for itself or for one of its streams.
@@ -31,4 +51,15 @@ pub struct DegradedLink {
     pub state: String,
     /// Whether it degrades the cluster. What one user can do to its own stream is only a warning.
     pub is_fault: bool,
+}
+
+/// Whether a failover of a link's mirrors would work. `None` = unknown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FailoverReadiness {
+    /// The name of the link.
+    pub link: String,
+    /// For a planned switch.
+    pub can_switch: Option<bool>,
+    /// For a takeover.
+    pub can_take_over: Option<bool>,
 }

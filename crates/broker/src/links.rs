@@ -3,9 +3,9 @@
 mod positions;
 mod queue_states;
 mod replays;
+mod subjects;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -13,9 +13,11 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use liftbridge_auth::{Authorized, Owner};
 use liftbridge_coordinator::WARNING_PREFIX;
-use liftbridge_metadata_raft::{ClusterState, Command, LINKS_LEVEL, LogIndex, Part, QueueOwner, Stream};
-use liftbridge_partition::Publish;
-use liftbridge_schemas::Change;
+use liftbridge_metadata_raft::{
+    ClusterState, Command, FAILOVER_LEVEL, LINKS_LEVEL, LogIndex, Part, QueueOwner, Stream,
+};
+use liftbridge_partition::{Publish, SwitchPhase};
+use liftbridge_schemas::{Change, Deleted, View};
 use liftbridge_types::{
     AckPolicy, BrokerId, LinkedStream, Message, Offset, PartitionId, SettingOverrides, StreamId, StreamName,
     StreamSettings, Timestamp,
@@ -23,7 +25,7 @@ use liftbridge_types::{
 
 pub use liftbridge_groups::PositionCopy;
 
-pub use self::positions::{PositionKind, Positions, QueueDefinition};
+pub use self::positions::{FoundPositions, Outputs, PositionKind, Positions, QueueDefinition};
 pub use self::queue_states::CopiedState;
 pub use self::replays::{QueueReplays, ReplaysCopy, ReplaysOutcome, SharedLetters};
 use crate::broker::LinkCalls;
@@ -95,6 +97,14 @@ impl LinkCalls<'_> {
         Ok(self.broker.check_level(LINKS_LEVEL)?)
     }
 
+    /// Checks that all servers know what [`FAILOVER_LEVEL`] adds to links.
+    ///
+    /// # Errors
+    /// When one is too old.
+    pub fn check_failover_level(self) -> Result<(), LinkError> {
+        Ok(self.broker.check_level(FAILOVER_LEVEL)?)
+    }
+
     /// Commits a command, and waits until this server has carried it out.
     ///
     /// # Errors
@@ -112,8 +122,9 @@ impl LinkCalls<'_> {
 
     /// Changes settings so that only a link writes to their stream, or so that publishers do again. A publisher who is
     /// refused is told the `source`.
-    pub fn set_mirror(self, settings: &mut SettingOverrides, source: Option<&str>) {
-        set_inflow_text(&mut settings.topic_configs, &source.map(Inflow::text_of_mirror).unwrap_or_default());
+    pub fn set_mirror(self, settings: &mut SettingOverrides, source: Option<&str>, phase: Option<SwitchPhase>) {
+        let text = source.map(|source| Inflow::text_of_mirror(source, phase));
+        set_inflow_text(&mut settings.topic_configs, &text.unwrap_or_default());
     }
 
     /// A partition that is led here.
@@ -163,10 +174,11 @@ impl LinkCalls<'_> {
     /// # Errors
     /// When one is not.
     pub async fn publish(self, stream: &str, partition: PartitionId, messages: Vec<Message>) -> Result<(), LinkError> {
-        self.publish_for(stream, partition, messages, |request| Ok(Authorized::internal(request))).await
+        self.publish_for(stream, partition, messages, |request| Ok(Authorized::internal(request))).await.map(drop)
     }
 
-    /// The same for a client's messages. `authorize` decides about each of them.
+    /// The same for a client's messages. `authorize` decides about each of them. Returns their offsets. For a
+    /// duplicate, that is the offset of the first message with its id.
     ///
     /// # Errors
     /// When one is refused, or not committed.
@@ -176,7 +188,7 @@ impl LinkCalls<'_> {
         partition: PartitionId,
         messages: Vec<Message>,
         authorize: impl Fn(Publish) -> Result<Authorized<Publish>, LinkError>,
-    ) -> Result<(), LinkError> {
+    ) -> Result<Vec<Offset>, LinkError> {
         let mut outcomes = Vec::new();
         for message in messages {
             let (reply, outcome) = liftbridge_partition::PublishReply::one();
@@ -186,10 +198,11 @@ impl LinkCalls<'_> {
             outcomes.push(outcome);
             tokio::task::consume_budget().await;
         }
+        let mut offsets = Vec::new();
         for outcome in outcomes {
-            outcome.await.map_err(LinkError::unavailable)?.map_err(LinkError::unavailable)?;
+            offsets.push(outcome.await.map_err(LinkError::unavailable)?.map_err(LinkError::unavailable)?.offset);
         }
-        Ok(())
+        Ok(offsets)
     }
 
     /// The schema check of a stream, for messages of another cluster. `None` if the stream has none.
@@ -197,6 +210,19 @@ impl LinkCalls<'_> {
         // Each link has its own turns in the compute pool. An operator has chosen the merge, so it needs no right.
         let owner = Owner::user(QueueOwner::of_link(link).name());
         SchemaChecker::of(self.broker, &*self.node.replicas.streams.get_by_id(stream)?, Some(&owner))
+    }
+
+    /// Whether one of these streams has a schema check, or a subject that is named after it in the cluster's registry.
+    pub async fn uses_schemas(self, streams: &BTreeSet<String>) -> bool {
+        // If the registry cannot be read now, it is better taken along than left behind.
+        let Ok(registry) = self.broker.schemas().registry(&Authorized::internal(())).await else { return true };
+        let view = View::new(registry, |_| true);
+        let has_subject = |subject: String| view.version(&subject, None, Deleted::Excluded).is_ok();
+        streams.iter().any(|name| {
+            self.node.replicas.streams.get(name).is_some_and(|stream| stream.schemas.is_some())
+                || has_subject(format!("{name}-value"))
+                || has_subject(format!("{name}-key"))
+        })
     }
 
     /// The stream `__schemas`. It is created if necessary.
@@ -232,16 +258,10 @@ impl LinkCalls<'_> {
         let Some(service) = self.node.link_service() else { return Vec::new() };
         service.status().await
     }
-
-    /// Where a reader at `offset` goes on. That is another offset only in a gap that a takeover has left.
-    pub fn past_gap(self, stream: &str, partition: PartitionId, offset: Offset) -> Offset {
-        let pass = |offset, gap: &Range<Offset>| if gap.contains(&offset) { gap.end } else { offset };
-        self.state(|state| state.links().gaps(stream, partition).iter().fold(offset, pass))
-    }
 }
 
 impl Node {
-    fn link_service(&self) -> Option<Arc<dyn LinkService>> {
+    pub(crate) fn link_service(&self) -> Option<Arc<dyn LinkService>> {
         self.links.get()?.upgrade()
     }
 

@@ -13,6 +13,7 @@
 //! | `settling` | verdicts at any server |
 //! | `dead_lettering`, `reports` | dead letters and retry streams |
 //! | `owners`, `targets` | for whom those copies are made, and how they get into their streams |
+//! | `mirrored` | queues whose streams are mirrors, or were before a failover |
 //! | `describing`, `seeking`, `replaying` | what operators ask |
 
 mod catching_up;
@@ -21,6 +22,7 @@ mod definitions;
 mod describing;
 mod handover;
 mod leader_task;
+mod mirrored;
 mod owners;
 mod replaying;
 mod reports;
@@ -49,7 +51,7 @@ pub use seeking::{SeekQueue, SeekTo};
 pub use settling::{SETTLE_TICKETS_MAX, SettleResult};
 pub(crate) use storing::maintain_stores;
 pub use taking::{TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage};
-pub use targets::targets_of;
+pub use targets::{own_streams_of, targets_of};
 pub use worker::QueueWorker;
 
 use crate::broker::QueueCalls;

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::cache::LookupCache;
 use self::compiled::CompiledSchemas;
-pub(crate) use self::registry_copy::{AppliedRecords, MEMORY, ReadRound, RegistryCopy};
+pub(crate) use self::registry_copy::{AppliedRecords, CopyVersion, MEMORY, ReadRound, RegistryCopy};
 
 /// How many requests an outside registry gets at a time for one user, and how many more for the others.
 const REQUESTS_MAX: usize = 12;

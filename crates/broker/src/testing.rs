@@ -51,6 +51,7 @@ pub fn publish_errors() -> Vec<PublishError> {
         E::TooFewInSync { in_sync_count: 1, minimum: 2 },
         E::Overloaded { waiting_bytes: 9 },
         E::NotLeader,
+        E::Switching,
         E::AfterRefused,
         E::NoMajority(NoMajority { missing: BrokerId::new("b").into_iter().collect() }),
         E::LeadershipMoved,

@@ -8,7 +8,9 @@ mod users;
 
 use std::fmt::Display;
 
+use futures_util::future::try_join4;
 use liftbridge_access_wire::Wire;
+use liftbridge_auth::AccessLists;
 use liftbridge_proto::v1 as wire;
 use tonic::{Code, Request, Response, Status};
 
@@ -49,6 +51,19 @@ impl Client {
 }
 
 impl Access {
+    /// For the comparison of linked clusters: all rules, roles, users and quotas.
+    #[doc(hidden)]
+    pub async fn lists(&self) -> Result<AccessLists, CallError> {
+        let (rules, roles, users, quotas) =
+            try_join4(self.rules(None, None), self.roles(), self.users(), self.quotas()).await?;
+        Ok(AccessLists {
+            rules: rules.rules.into_iter().collect(),
+            roles: roles.into_iter().map(|role| (role.name.into(), role.members.into_iter().collect())).collect(),
+            users: users.into_iter().map(|user| user.name.into()).collect(),
+            quotas: quotas.into_iter().collect(),
+        })
+    }
+
     /// Makes a call at any broker, and converts the answer with `read`.
     async fn ask<S: Service, Q: Clone + Send + Sync, R: Send, T, F>(
         &self,

@@ -119,9 +119,12 @@ pub use liftbridge_types::{
 pub use liftbridge_types::{
     DescribedSetting, LinkFact, LinkedStream, LogPosition, Origin, SettingDefinition, TopicConfigs,
 };
+pub use links::check::{CheckedLink, LinkFinding, LinkReadiness, LinksCheck};
 #[doc(hidden)]
 pub use links::status_from_wire;
-pub use links::{LinkChange, LinkChanged, LinkOptions, LinkRules, LinkTarget, Links};
+pub use links::{
+    Failover, FailoverKind, LinkChange, LinkChanged, LinkOptions, LinkRules, LinkStart, LinkTarget, Links,
+};
 pub use master_keys::{KeysChange, ServerKeys};
 pub use operations::{
     BlockedQueue, DescribedServer, DescribedServers, Diagnosis, ProducerNameInfo, ProducerNames, ServerCalls,

@@ -1,12 +1,15 @@
 //! Links to other clusters, as an operator of the cluster that stores changes and watches them.
 
+pub(crate) mod check;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
 use liftbridge_access_wire::Wire;
-use liftbridge_auth::{Member, Rule};
+use liftbridge_auth::{Holder, Member, Quota, Rule};
 use liftbridge_proto::v1::change_link_request::Change;
+use liftbridge_proto::v1::failover_terms::Kind;
 use liftbridge_proto::v1::{self, LinkedStreamStatus};
 use liftbridge_types::{LinkFact, LinkedStream, Offset, Timestamp};
 
@@ -54,6 +57,32 @@ pub struct LinkOptions {
     pub conflicts: String,
     /// Of the streams that the link creates; 0 = up to three.
     pub replicas: u32,
+    /// Patterns of names in the source that are left out.
+    pub excluded: Vec<String>,
+    /// Whether a mirror removes the messages that a client has deleted in the source.
+    pub follows_deletes: bool,
+    /// Where new copies of the partitions that exist now begin. Later partitions are copied from their start.
+    pub start: LinkStart,
+}
+
+impl LinkOptions {
+    /// Whether it has an option that older servers would overlook.
+    fn is_extended(&self) -> bool {
+        !self.excluded.is_empty() || self.follows_deletes || self.start != LinkStart::Earliest
+    }
+}
+
+/// Where a copy begins in its source.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LinkStart {
+    /// At the oldest message.
+    #[default]
+    Earliest,
+    /// After the newest message.
+    End,
+    /// At the first message that was stored then or later.
+    Time(Timestamp),
 }
 
 /// A change of a link or, from `Takeover` on, of the streams that fit a pattern.
@@ -80,8 +109,64 @@ pub enum LinkChange {
     Reset,
     /// Only lists the messages that a takeover has left behind.
     ListStrays,
-    /// Sends them to the present source.
+    /// Sends them to the present source, and hides them at their old offsets.
     PublishStrays,
+    /// Hides them for good, without publishing them.
+    DiscardStrays,
+    /// Begins a switch or a takeover with options.
+    Failover(Failover),
+}
+
+/// A switch or a takeover with its options.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Failover {
+    /// Which of the two it is.
+    pub kind: FailoverKind,
+    /// Only the mirrors of this link.
+    pub link: Option<String>,
+    /// Whether it leaves behind the other streams of their queues and transactional jobs, and the schema registry.
+    pub only_named: bool,
+    /// Whether a switch goes on although a stream or a position stays behind.
+    pub is_forced: bool,
+}
+
+/// The two ways to make mirrors writable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FailoverKind {
+    /// See [`LinkChange::Switch`].
+    Switch(Duration),
+    /// See [`LinkChange::Takeover`].
+    Takeover(Option<u64>),
+}
+
+impl Failover {
+    /// One without options.
+    pub fn new(kind: FailoverKind) -> Self {
+        Self { kind, link: None, only_named: false, is_forced: false }
+    }
+
+    fn to_wire(&self) -> v1::FailoverTerms {
+        let kind = match self.kind {
+            FailoverKind::Switch(within) => Kind::SwitchWithinMs(u64::try_from(within.as_millis()).unwrap_or(u64::MAX)),
+            FailoverKind::Takeover(skip_offsets) => Kind::Takeover(v1::TakeoverTerms { skip_offsets }),
+        };
+        v1::FailoverTerms {
+            kind: Some(kind),
+            link: self.link.clone().unwrap_or_default(),
+            only_named: self.only_named,
+            is_forced: self.is_forced,
+        }
+    }
+
+    /// The same as a change that older servers know, if it has no options.
+    fn without_options(&self) -> Option<LinkChange> {
+        (*self == Self::new(self.kind)).then_some(match self.kind {
+            FailoverKind::Switch(within) => LinkChange::Switch(within),
+            FailoverKind::Takeover(skip_offsets) => LinkChange::Takeover(skip_offsets),
+        })
+    }
 }
 
 /// What a change has done.
@@ -104,6 +189,10 @@ pub struct LinkRules {
     pub rules: Vec<Rule>,
     /// The roles that they name, with their members.
     pub roles: BTreeMap<String, Vec<Member>>,
+    /// The users that have a password there, and may use those streams. Older servers send none.
+    pub users: Vec<String>,
+    /// The quotas that can apply to their clients. Older servers send none.
+    pub quotas: BTreeMap<Holder, Quota>,
 }
 
 impl Client {
@@ -123,6 +212,16 @@ impl Links {
     /// What a takeover of these streams would lose.
     pub async fn plan_takeover(&self, pattern: &str) -> Result<LinkChanged, CallError> {
         self.dry_run(pattern, LinkChange::Takeover(None)).await
+    }
+
+    /// What a failover of these streams would move and lose. It fails where the failover would be refused.
+    pub async fn plan_failover(&self, pattern: &str, failover: &Failover) -> Result<LinkChanged, CallError> {
+        let change = match failover.kind {
+            // An older server would carry a plain switch out.
+            FailoverKind::Switch(_) => Change::Failover(failover.to_wire()),
+            FailoverKind::Takeover(_) => change_to_wire(LinkChange::Failover(failover.clone())),
+        };
+        self.send(v1::ChangeLinkRequest { name: pattern.to_owned(), is_trial: true, change: Some(change) }).await
     }
 
     /// What a reset of these streams would delete.
@@ -149,7 +248,7 @@ impl Links {
 
     /// The offsets that takeovers have skipped in a stream, by partition.
     pub async fn gaps(&self, stream: &str) -> Result<BTreeMap<u32, Vec<Range<Offset>>>, CallError> {
-        let request = v1::DescribeSourceRequest { patterns: vec![stream.to_owned()], known_version: 0 };
+        let request = v1::DescribeSourceRequest { patterns: vec![stream.to_owned()], ..Default::default() };
         let call = |mut it: LinksClient, request| async move { it.describe(request).await };
         let streams = self.0.router().call_any(request, call).await?.0.streams;
         let mut gaps = BTreeMap::<_, Vec<_>>::new();
@@ -168,6 +267,8 @@ impl Links {
         Ok(LinkRules {
             rules: answer.rules.into_iter().filter_map(|it| Rule::from_wire(it).ok()).collect(),
             roles: roles.collect(),
+            users: answer.users,
+            quotas: answer.quotas.into_iter().filter_map(|it| <(Holder, Quota)>::from_wire(it).ok()).collect(),
         })
     }
 }
@@ -188,6 +289,13 @@ fn change_to_wire(change: LinkChange) -> Change {
         conflicts: options.conflicts,
         replicas: options.replicas,
         since: 0,
+        excluded: options.excluded,
+        follows_deletes: options.follows_deletes,
+        start_time: match options.start {
+            LinkStart::Time(time) => Some(time.as_nanos()),
+            LinkStart::Earliest | LinkStart::End => None,
+        },
+        starts_at_end: options.start == LinkStart::End,
     };
     match change {
         LinkChange::Add(LinkTarget { servers, routes, is_plaintext, bytes_per_second }) => {
@@ -199,15 +307,21 @@ fn change_to_wire(change: LinkChange) -> Change {
             })
         }
         LinkChange::Remove(pattern) => Change::Remove(pattern.unwrap_or_default()),
+        LinkChange::Mirror(options) if options.is_extended() => Change::ExtendedMirror(pattern(options)),
+        LinkChange::Merge(options) if options.is_extended() => Change::ExtendedMerge(pattern(options)),
         LinkChange::Mirror(options) => Change::Mirror(pattern(options)),
         LinkChange::Merge(options) => Change::Merge(pattern(options)),
         LinkChange::Takeover(skip_offsets) => Change::Takeover(v1::TakeoverTerms { skip_offsets }),
         LinkChange::Switch(within) => Change::SwitchWithinMs(u64::try_from(within.as_millis()).unwrap_or(u64::MAX)),
+        LinkChange::Failover(failover) => {
+            failover.without_options().map_or_else(|| Change::Failover(failover.to_wire()), change_to_wire)
+        }
         LinkChange::Rejoin => Change::Rejoin(true),
         LinkChange::Accept => Change::Accept(true),
         LinkChange::Reset => Change::Reset(true),
         LinkChange::ListStrays => Change::Strays(false),
         LinkChange::PublishStrays => Change::Strays(true),
+        LinkChange::DiscardStrays => Change::DiscardStrays(true),
     }
 }
 
@@ -225,6 +339,8 @@ pub fn status_from_wire(wire: LinkedStreamStatus) -> LinkedStream {
     status.lag = Duration::from_millis(wire.lag_ms);
     status.worst_lag = Duration::from_millis(wire.worst_lag_ms);
     status.lag_messages = wire.lag_messages;
+    status.is_lag_partial = wire.is_lag_partial;
+    status.lag_as_of = wire.lag_as_of.map(Timestamp::from_nanos);
     status.bytes_per_second = wire.bytes_per_second;
     status.copied_bytes = wire.copied_bytes;
     status.missed_offsets = wire.missed_offsets;

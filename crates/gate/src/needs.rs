@@ -126,7 +126,7 @@ impl NeedsRights for CreateStream {
 }
 
 /// The stream whose rules hold for a subject of schemas.
-pub(crate) fn stream_of(subject: &str) -> &str {
+pub fn stream_of(subject: &str) -> &str {
     subject.strip_suffix("-value").or_else(|| subject.strip_suffix("-key")).unwrap_or(subject)
 }
 

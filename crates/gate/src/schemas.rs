@@ -19,6 +19,14 @@ fn to_manage(subject: Option<&str>) -> Need<'_> {
     Need::on(Action::AlterStream, subject.map_or(SCHEMAS.name, stream_of))
 }
 
+fn to_register<'a>(request: &ChangeSchemas, asked: &'a Registration) -> Need<'a> {
+    if request.only_managers_register {
+        to_manage(Some(&asked.subject))
+    } else {
+        Need::on(Action::Publish, stream_of(&asked.subject))
+    }
+}
+
 impl From<Refusal> for RegistryError {
     fn from(refusal: Refusal) -> Self {
         match refusal.kind() {
@@ -33,8 +41,8 @@ impl From<Refusal> for RegistryError {
 impl NeedsRights for ChangeSchemas {
     fn need(&self) -> Need<'_> {
         match &self.change {
-            SchemaChange::Register(asked) if self.only_managers_register => to_manage(Some(&asked.subject)),
-            SchemaChange::Register(asked) => Need::on(Action::Publish, stream_of(&asked.subject)),
+            SchemaChange::Register(asked) => to_register(self, asked),
+            SchemaChange::AddStray(stray) => to_register(self, stray.registration()),
             SchemaChange::Delete { subject, .. } => to_manage(Some(subject)),
             SchemaChange::Configure { subject, .. } | SchemaChange::SetMode { subject, .. } => {
                 to_manage(subject.as_deref())
@@ -45,7 +53,7 @@ impl NeedsRights for ChangeSchemas {
 
     fn call(&self) -> &'static str {
         match self.change {
-            SchemaChange::Register(_) => "RegisterSchema",
+            SchemaChange::Register(_) | SchemaChange::AddStray(_) => "RegisterSchema",
             SchemaChange::Delete { .. } => "DeleteSchemas",
             SchemaChange::Configure { .. } | SchemaChange::SetMode { .. } => "ConfigureSubject",
             SchemaChange::Restore(_) | SchemaChange::SkipIds => "RestoreSchemas",
@@ -54,7 +62,11 @@ impl NeedsRights for ChangeSchemas {
 
     // All subjects share the ids, so a chosen id concerns the whole registry.
     fn needs(&self, _by_file: bool) -> impl Iterator<Item = Need<'_>> {
-        let asked = if let SchemaChange::Register(asked) = &self.change { Some(asked) } else { None };
+        let asked = match &self.change {
+            SchemaChange::Register(asked) => Some(&**asked),
+            SchemaChange::AddStray(stray) => Some(stray.registration()),
+            _ => None,
+        };
         let references = asked.into_iter().flat_map(|it| &it.definition.references);
         let choice = asked.and_then(|it| it.imported).map(|_| to_manage(None));
         std::iter::once(self.need()).chain(choice).chain(references.map(|it| to_read(&it.target.subject)))
@@ -83,6 +95,7 @@ impl Change for ChangeSchemas {
             SchemaChange::SetMode { mode, .. } => format!("mode={}", mode.map_or("default", Mode::name)),
             SchemaChange::Restore(registry) => format!("schemas={}", registry.schema_count()),
             SchemaChange::SkipIds => "skip ids".to_owned(),
+            SchemaChange::AddStray(stray) => format!("stray id={}", stray.id()),
         };
         format!("subject={:.255} {what}", self.change.subject().unwrap_or("*"))
     }

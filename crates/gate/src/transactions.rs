@@ -192,3 +192,8 @@ fn acl_in<'a>(rule: &'a Rule, operations: &[&str]) -> Option<(&'a str, NamePatte
     let id = operations.iter().find_map(|prefix| group.strip_prefix(prefix))?.to_owned();
     Some((group, if matches!(named, Prefix(_)) { NamePattern::Prefix(id) } else { NamePattern::Name(id) }))
 }
+
+/// Whether a rule keeps one of Kafka's ACLs on transactional ids.
+pub fn is_about_transactional_ids(rule: &Rule) -> bool {
+    acl_in(rule, &[ALL, WRITE, DESCRIBE]).is_some()
+}

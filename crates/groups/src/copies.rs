@@ -4,6 +4,8 @@
 use bytes::Bytes;
 use liftbridge_types::Header;
 
+use crate::outputs::OutputIds;
+
 /// Earlier releases pass over it.
 const COPY_HEADER: &str = "copy";
 
@@ -12,6 +14,15 @@ const COPY_HEADER: &str = "copy";
 pub struct PositionCopy {
     /// Whether it also replaces a position that was committed here. Otherwise such a position stays.
     pub replaces_own: bool,
+}
+
+/// What a link tells a coordinator besides the position itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopiedPosition {
+    /// Which position it replaces.
+    pub terms: PositionCopy,
+    /// Its outputs in this cluster.
+    pub outputs: OutputIds,
 }
 
 pub(crate) fn copy_header() -> Header {

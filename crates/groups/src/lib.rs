@@ -32,8 +32,10 @@ mod copies;
 pub mod cursors;
 pub mod kafka;
 pub mod members;
+mod outputs;
 mod pending;
 pub mod view;
 
-pub use copies::PositionCopy;
+pub use copies::{CopiedPosition, PositionCopy};
+pub use outputs::OutputIds;
 pub use pending::{KeepsPositions, Transaction};

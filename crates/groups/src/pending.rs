@@ -4,6 +4,9 @@
 
 use liftbridge_coordinator::Machine;
 use liftbridge_partition::{Marker, Outcome, Producer, Serial};
+use liftbridge_types::StreamId;
+
+use crate::outputs::OutputIds;
 
 /// A transaction that the partition of a position has joined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -15,6 +18,12 @@ pub struct Transaction {
 }
 
 impl Transaction {
+    /// Tells it from other transactions, on each server and after a restart.
+    pub fn number(self) -> u64 {
+        // The odd factor moves neighbouring ids far apart, so that their serials do not meet.
+        self.producer.id.get().wrapping_mul(0x9E37_79B9_7F4A_7C15).wrapping_add(self.serial)
+    }
+
     /// What a marker means for its positions. `None` = nothing. Those that came after their own marker never count.
     pub(crate) fn outcome_by(self, marker: &Marker) -> Option<Outcome> {
         let is_over = self.producer.id == marker.producer.id && self.serial <= marker.serial;
@@ -27,6 +36,6 @@ pub trait KeepsPositions: Machine {
     /// The transactions that have pending positions.
     fn open_transactions(&self) -> Vec<Transaction>;
 
-    /// Makes the pending positions of the marker's transaction count, or drops them.
-    fn end_transaction(&mut self, marker: &Marker);
+    /// Makes the pending positions of the marker's transaction count, or drops them. It has written `outputs`.
+    fn end_transaction(&mut self, marker: &Marker, outputs: &OutputIds, is_deleted: impl Fn(StreamId) -> bool);
 }

@@ -16,6 +16,7 @@ mod group_moves;
 mod group_offsets;
 mod list_offsets;
 mod metadata;
+mod moved_offsets;
 mod produce;
 mod produce_cost;
 mod produce_targets;

@@ -8,7 +8,7 @@ use crate::calls::SessionBytes;
 use crate::config::KafkaConfig;
 use crate::metrics::Metrics;
 use crate::share_groups::ShareGroups;
-use crate::topics::TopicIds;
+use crate::topic_ids::TopicIds;
 
 #[derive(Debug)]
 pub(crate) struct Context {

@@ -129,10 +129,11 @@ failures! {
         NoReplicas | TooManyReplicas => INVALID_REPLICATION_FACTOR,
         NoMasterKey | Level => INVALID_CONFIG,
     }
-    ChangeStreamError { NoMasterKey | Level | Minimum => INVALID_CONFIG, }
+    ChangeStreamError { NoMasterKey | Level | Minimum => INVALID_CONFIG, Linked => POLICY_VIOLATION, }
     AddPartitionsError { Count => INVALID_PARTITIONS, }
     TrimError {
         Lookup => NOT_LEADER_OR_FOLLOWER, NotCommitted => OFFSET_OUT_OF_RANGE, NotDecided => OFFSET_OUT_OF_RANGE,
+        Mirror => POLICY_VIOLATION,
     }
     MoveReplicasError { NoServer | NamedTwice | Minimum | Refused => INVALID_REPLICA_ASSIGNMENT, }
     PreferLeaderError { NoReplica => PREFERRED_LEADER_NOT_AVAILABLE, }
@@ -146,6 +147,7 @@ impl From<PublishError> for Failure {
     fn from(error: PublishError) -> Self {
         let code = match error {
             PublishError::Transaction(error) => return Self::of_transactional_write(error, Code::NOT_ENOUGH_REPLICAS),
+            PublishError::Switching => Code::NOT_ENOUGH_REPLICAS,
             PublishError::PartlyStored => Code::OUT_OF_ORDER_SEQUENCE_NUMBER,
             PublishError::EpochNotGiven | PublishError::EpochAhead => Code::INVALID_PRODUCER_EPOCH,
             PublishError::NotCommitted => Code::NOT_ENOUGH_REPLICAS_AFTER_APPEND,
@@ -225,6 +227,7 @@ impl From<KafkaRefusal> for Failure {
     fn from(refusal: KafkaRefusal) -> Self {
         match refusal {
             KafkaRefusal::Writer(_) => Self::new(Code::POLICY_VIOLATION, refusal),
+            KafkaRefusal::Switch => Self::new(Code::NOT_ENOUGH_REPLICAS, refusal),
             KafkaRefusal::BatchTooLarge { .. } => Self::new(Code::MESSAGE_TOO_LARGE, refusal),
             KafkaRefusal::Expanded(_) => Self::new(Code::INVALID_RECORD, refusal),
             KafkaRefusal::Message(message) => Self { text: Some(message.to_string()), ..message.refusal.into() },

@@ -9,6 +9,7 @@
 //! | `coordinator` | the way to the groups, which the broker keeps |
 //! | `share_groups` | the members and the sessions of share groups, which are only in memory |
 //! | `topic_configs`, `group_configs` | between Kafka's configs and the settings of streams and queues |
+//! | `topic_ids`, `epochs`, `gaps` | what makes a mirror and its source one topic for a client that moves |
 //! | `name_pattern` | patterns of topics and of transactional ids, in the dialect of RE2 |
 //! | `failure` | the error code for each error of the broker and the gate |
 //!
@@ -33,7 +34,9 @@ mod config;
 mod connection;
 mod context;
 mod coordinator;
+mod epochs;
 mod failure;
+mod gaps;
 mod group_configs;
 mod listener;
 mod metrics;
@@ -43,6 +46,7 @@ mod session;
 mod share_groups;
 mod supported_apis;
 mod topic_configs;
+mod topic_ids;
 mod topics;
 
 pub use config::{CurrentTls, KafkaConfig, ListenerAddresses, TopicDefaults};

@@ -23,7 +23,7 @@ use crate::connection::serve;
 use crate::context::Context;
 use crate::metrics::Metrics;
 use crate::session::{Closing, Session};
-use crate::topics::TopicIds;
+use crate::topic_ids::TopicIds;
 
 /// The pause before the cluster is told of the listeners again.
 const ADVERTISE_RETRY: Duration = Duration::from_millis(200);
@@ -96,7 +96,7 @@ impl KafkaListener {
     /// too long. In the second case it goes on trying.
     pub async fn serve(&mut self, broker: &Broker, gate: Gate) {
         let context = Arc::new(Context {
-            topic_ids: TopicIds::of_cluster(&broker.cluster_id()),
+            topic_ids: TopicIds::new(broker),
             fetch_sessions: crate::calls::SessionBytes::default(),
             metrics: Metrics::new(),
             share_groups: crate::share_groups::ShareGroups::new(),

@@ -17,6 +17,7 @@ use tracing::warn;
 
 use crate::calls::{FetchSession, LatestMoves, Sequences};
 use crate::context::Context;
+use crate::epochs::{HIGHEST_EPOCH, fixed_epoch_for};
 use crate::failure::Failure;
 use crate::name_pattern::NamePattern;
 use crate::supported_apis::SupportedApis;
@@ -68,6 +69,8 @@ pub(crate) struct Client {
     pub(crate) sent_away_at: Option<tokio::time::Instant>,
     /// Tells it from other clients in the cache of the archive, and among share sessions.
     pub(crate) number: u64,
+    /// See [`fixed_epoch_for`].
+    pub(crate) fixed_epoch: i32,
 }
 
 #[derive(Debug)]
@@ -79,6 +82,7 @@ pub(crate) struct Session {
     pub(crate) peer: SocketAddr,
     /// The name in the client's last request.
     pub(crate) client_id: String,
+    fixed_epoch: i32,
     sasl: Sasl,
     client: Option<Client>,
     /// Set if the connection has to be closed after the present response.
@@ -89,7 +93,23 @@ impl Session {
     pub(crate) fn new(context: Arc<Context>, gate_session: GateSession, listener: usize, peer: SocketAddr) -> Self {
         let (client_id, sasl) = Default::default();
         let offer = SupportedApis::of(&context.broker);
-        Self { context, gate_session, offer, listener, peer, client_id, sasl, client: None, closing: None }
+        Self {
+            context,
+            gate_session,
+            offer,
+            listener,
+            peer,
+            client_id,
+            fixed_epoch: HIGHEST_EPOCH,
+            sasl,
+            client: None,
+            closing: None,
+        }
+    }
+
+    /// Clients name their software at the start of each connection.
+    pub(crate) fn note_software(&mut self, name: &str, version: &str) {
+        self.fixed_epoch = fixed_epoch_for(name, version);
     }
 
     /// Whether the client has not shown yet that it may do anything.
@@ -122,6 +142,8 @@ impl Session {
             }
         };
         let client = self.client.insert(client);
+        // Java names its software only after its login.
+        client.fixed_epoch = self.fixed_epoch;
         // Kafka's responses have no code for a missing login. Clients expect the connection to be closed.
         if !client.caller.is_logged_in() || (client.caller.identity().is_anonymous() && !client.caller.may(ANY_CLIENT))
         {
@@ -151,6 +173,7 @@ impl Session {
             sequences: Sequences::default(),
             latest_moves: Mutex::default(),
             sent_away_at: None,
+            fixed_epoch: self.fixed_epoch,
             fetch_session: FetchSession::new(&self.context.fetch_sessions),
             caller,
         }

@@ -1,8 +1,8 @@
-//! The names and the ids of topics, and the numbers of servers.
+//! The names of topics, and the numbers of servers.
 
 use liftbridge_broker::KafkaNode;
-use liftbridge_kafka_codec::{ErrorCode, Uuid};
-use liftbridge_types::{BrokerId, HostPort, NAME_BYTES_MAX, StreamId, StreamName};
+use liftbridge_kafka_codec::ErrorCode;
+use liftbridge_types::{BrokerId, HostPort, NAME_BYTES_MAX, StreamName};
 
 use crate::failure::Failure;
 
@@ -23,26 +23,6 @@ pub(crate) fn check_not_reserved(name: &str) -> Result<(), Failure> {
     let text =
         format!("`{name}` is a topic of Kafka's brokers, and does not exist here: ask for the offsets of groups");
     Err(Failure::new(ErrorCode::INVALID_TOPIC_EXCEPTION, text))
-}
-
-/// Makes topic ids of stream ids. The upper half stands for the cluster, so that a client notices another cluster at
-/// the same address.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct TopicIds(u128);
-
-impl TopicIds {
-    pub(crate) fn of_cluster(cluster_id: &str) -> Self {
-        // The first bits are fixed, so that the text of an id never begins with `-`, which tools read as an option.
-        Self((0x4c42 << 112) | (u128::from(crc32fast::hash(cluster_id.as_bytes())) << 64))
-    }
-
-    pub(crate) fn of(self, stream: StreamId) -> Uuid {
-        Uuid(self.0 | u128::from(stream.get()))
-    }
-
-    pub(crate) fn stream(self, id: Uuid) -> Option<StreamId> {
-        u64::try_from(id.0 ^ self.0).ok().map(StreamId::new)
-    }
 }
 
 /// The servers of the cluster, for the clients of one listener.

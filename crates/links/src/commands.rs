@@ -1,26 +1,27 @@
 //! What operators ask of links.
 
-use std::time::Duration;
-
 use liftbridge_broker::{LinkError, LinkRefusal};
 use liftbridge_proto::v1::change_link_request::Change;
+use liftbridge_proto::v1::failover_terms::Kind;
 use liftbridge_proto::v1::{
-    ChangeLinkRequest, ChangeLinkResponse, DescribeSourceRequest, LinkAddress, LinkFact, LinkPattern,
+    ChangeLinkRequest, ChangeLinkResponse, DescribeSourceRequest, FailoverTerms, LinkAddress, LinkFact,
     SourceDescription, StoredLink, StoredSource, StoredStream,
 };
-use liftbridge_types::internal_streams::SCHEMAS;
-use liftbridge_types::{SettingDefinition, SettingSection, WrittenAddress, matches_name};
+use liftbridge_types::{WrittenAddress, matches_name};
 
 use crate::Links;
-use crate::controller::{MatchedStream, matching_pattern};
-use crate::facts::{LinkedNames, Outcome};
-use crate::rules::conflicts::ConflictPolicy;
+use crate::concurrently::concurrently;
+use crate::facts::Outcome;
+use crate::patterns::CopyKind;
+use crate::rules::origins;
 use crate::source::PATTERNS_MAX;
 use crate::state::State;
 use crate::stored::{Link, Stream};
 use crate::strays::StrayAction;
 
 const LINKS_MAX: usize = 1000;
+/// The most streams that an error names.
+const LISTED_STREAMS_MAX: usize = 10;
 const NAME_BYTES_MAX: usize = 64;
 /// The most bytes of a link with its patterns.
 const LINK_BYTES_MAX: usize = 64 * 1024;
@@ -28,7 +29,7 @@ const LINK_BYTES_MAX: usize = 64 * 1024;
 /// What a command tells the operator. There is no fact for a stream to which the command does not apply.
 pub(crate) type CommandResult = Result<Vec<LinkFact>, LinkError>;
 
-/// Whether a command changes anything. Only a takeover and a reset have a dry run.
+/// Whether a command changes anything. Only a failover and a reset have a dry run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RunMode {
     Apply,
@@ -42,34 +43,39 @@ pub(crate) enum Selection {
     Pattern,
 }
 
-/// The two ways in which a link copies a stream.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum CopyKind {
-    Mirror,
-    Merge,
-}
-
 impl Links {
     /// Carries out an operator's command. A switch and a takeover have only begun when it returns.
     ///
     /// # Errors
-    /// When nothing was changed, or only the streams before the one that the error names.
+    /// When it is refused. If it has done a part of its work, the error says what is left.
     pub async fn change(&self, request: ChangeLinkRequest) -> Result<ChangeLinkResponse, LinkError> {
         self.check_ready()?;
         let ChangeLinkRequest { name, is_trial, change } = request;
         let mode = if is_trial { RunMode::DryRun } else { RunMode::Apply };
         // Any other change would be carried out, although the client only asks what it would do.
-        if mode == RunMode::DryRun && !matches!(change, Some(Change::Takeover(_) | Change::Reset(_))) {
-            return Err(LinkRefusal::Unsupported.because("only a takeover and a reset have a dry run"));
+        if mode == RunMode::DryRun
+            && !matches!(change, Some(Change::Takeover(_) | Change::Failover(_) | Change::Reset(_)))
+        {
+            return Err(LinkRefusal::Unsupported.because("only a failover and a reset have a dry run"));
         }
-        let facts =
-            match change.ok_or_else(|| LinkRefusal::Unsupported.because("this server does not know the change"))? {
-                Change::Add(address) => self.add(name, address).await?,
-                Change::Remove(pattern) => self.remove(self.link(&name)?, &pattern).await?,
-                Change::Mirror(options) => self.add_pattern(self.link(&name)?, options, CopyKind::Mirror).await?,
-                Change::Merge(options) => self.add_pattern(self.link(&name)?, options, CopyKind::Merge).await?,
-                change => return self.change_streams(&name, &change, mode).await,
-            };
+        let facts = match change
+            .ok_or_else(|| LinkRefusal::Unsupported.because("this server does not know the change"))?
+        {
+            Change::Add(address) => self.add(name, address).await?,
+            Change::Remove(pattern) => self.remove(self.link(&name)?, &pattern).await?,
+            Change::Mirror(options) | Change::ExtendedMirror(options) => {
+                self.add_pattern(self.link(&name)?, options, CopyKind::Mirror).await?
+            }
+            Change::Merge(options) | Change::ExtendedMerge(options) => {
+                self.add_pattern(self.link(&name)?, options, CopyKind::Merge).await?
+            }
+            Change::Takeover(terms) => return self.fail_over(&name, &usual_terms(Kind::Takeover(terms)), mode).await,
+            Change::SwitchWithinMs(within) => {
+                return self.fail_over(&name, &usual_terms(Kind::SwitchWithinMs(within)), mode).await;
+            }
+            Change::Failover(terms) => return self.fail_over(&name, &terms, mode).await,
+            change => return self.change_streams(&name, &change, mode).await,
+        };
         Ok(response(facts, Vec::new()))
     }
 
@@ -86,36 +92,27 @@ impl Links {
             Vec::from_iter(matching.map(|stream| Stream::of(state, stream)))
         });
         // After a failover, a mistyped name must not look like a stream without strays. A pattern may fit none.
-        if streams.is_empty() && matches!((change, selection), (Change::Strays(_), Selection::ExactName)) {
+        if streams.is_empty()
+            && matches!((change, selection), (Change::Strays(_) | Change::DiscardStrays(_), Selection::ExactName))
+        {
             return Err(LinkRefusal::NoStream.because(format_args!("there is no stream `{pattern:.255}`")));
         }
-        // The status takes a question to each server, so it is fetched once for all streams.
-        let needs_status = matches!(change, Change::Takeover(_)) && mode == RunMode::DryRun;
-        let status = if needs_status { self.status().await } else { Vec::new() };
-
-        let mut facts = Vec::new();
-        let mut affected = Vec::new();
-        for stream in streams {
-            let result = match change {
-                Change::Takeover(terms) => match mode {
-                    RunMode::Apply => self.take_over(&stream, terms).await,
-                    RunMode::DryRun => self.plan_takeover(&stream, terms, &status),
-                },
-                Change::SwitchWithinMs(within) => self.switch(&stream, Duration::from_millis(*within)).await,
-                Change::Rejoin(_) => self.rejoin(&stream).await,
-                Change::Accept(_) => self.accept(&stream, selection).await,
-                Change::Reset(_) => self.reset(&stream, mode).await,
-                Change::Strays(false) => self.strays(&stream, StrayAction::List).await,
-                Change::Strays(true) => self.strays(&stream, StrayAction::Publish).await,
-                Change::Add(_) | Change::Remove(_) | Change::Mirror(_) | Change::Merge(_) => Ok(Vec::new()),
-            };
-            let of_stream = result.map_err(|error| error.about_stream(stream.name()))?;
-            if !of_stream.is_empty() {
-                affected.push(stream.name().to_owned());
-                facts.extend(of_stream);
+        let facts = match change {
+            Change::Strays(false) => self.strays_of_all(&streams, StrayAction::List, selection).await?,
+            Change::Strays(true) => self.strays_of_all(&streams, StrayAction::Publish, selection).await?,
+            Change::DiscardStrays(_) => self.strays_of_all(&streams, StrayAction::Discard, selection).await?,
+            Change::Rejoin(_) => self.rejoin_all(&streams).await?,
+            Change::Accept(_) => {
+                gather(&streams, concurrently(streams.iter().map(|it| self.accept(it, selection))).await)?
             }
-        }
-        if !affected.is_empty() {
+            Change::Reset(_) => self.reset_all(&streams, mode, selection).await?,
+            _ => Vec::new(),
+        };
+        if !facts.is_empty() {
+            let mut affected = Vec::from_iter(facts.iter().map(|fact| fact.stream.clone()));
+            affected.retain(|name| !name.is_empty());
+            affected.sort();
+            affected.dedup();
             return Ok(response(facts, affected));
         }
 
@@ -124,7 +121,7 @@ impl Links {
             Selection::ExactName => format!("no stream `{pattern:.255}`"),
         };
         match change {
-            Change::Strays(_) => Ok(response(vec![Outcome::NoStrays.to_fact()], Vec::new())),
+            Change::Strays(_) | Change::DiscardStrays(_) => Ok(response(vec![Outcome::NoStrays.to_fact()], Vec::new())),
             Change::Accept(_) => {
                 Err(LinkRefusal::NothingToAccept.because(format_args!("{subject} waits for `links accept`")))
             }
@@ -180,7 +177,7 @@ impl Links {
         Ok(vec![fact])
     }
 
-    async fn put_bounded(&self, link: Link) -> Result<(), LinkError> {
+    pub(crate) async fn put_bounded(&self, link: Link) -> Result<(), LinkError> {
         let patterns = link.stored.mirrors.iter().chain(&link.stored.merges).filter(|it| it.pattern.contains('*'));
         if patterns.count() > PATTERNS_MAX || prost::Message::encoded_len(&link.stored) > LINK_BYTES_MAX {
             return Err(LinkRefusal::TooMany.because(format_args!(
@@ -222,6 +219,7 @@ impl Links {
                 && (is_whole_link || source.options.as_ref().is_some_and(|it| it.pattern == pattern))
         };
         let end_merges = |stored: &mut StoredStream| {
+            origins::note_merges(stored);
             stored.merged.retain(|source| !is_removed(source));
             if stored.merged.is_empty() {
                 stored.conflicts.clear();
@@ -246,91 +244,44 @@ impl Links {
         Ok(facts)
     }
 
+    /// The answer also has the dead letter streams of those that fit the pattern.
     pub(crate) async fn describe_source(&self, link: &Link, pattern: &str) -> Result<SourceDescription, LinkError> {
-        let request = DescribeSourceRequest { patterns: vec![pattern.to_owned()], known_version: 0 };
+        let request = DescribeSourceRequest { patterns: vec![pattern.to_owned()], ..Default::default() };
         Ok(self.remote(link).describe(request).await?)
     }
+}
 
-    /// Adds a pattern. A stream that it names exactly is linked at once, so the operator sees a refusal.
-    async fn add_pattern(&self, mut link: Link, options: LinkPattern, kind: CopyKind) -> CommandResult {
-        check_options(&options, kind)?;
-        let others = if kind == CopyKind::Merge { &link.stored.mirrors } else { &link.stored.merges };
-        if others.iter().any(|it| it.pattern == options.pattern) {
-            return Err(
-                LinkRefusal::Exists.because("the link has that pattern for the other kind of copy: remove it first")
-            );
-        }
+fn usual_terms(kind: Kind) -> FailoverTerms {
+    FailoverTerms { kind: Some(kind), ..FailoverTerms::default() }
+}
 
-        let cluster = self.describe_source(&link, &options.pattern).await?;
-        let mut facts = Vec::new();
-        // The streams that exist now are older than the pattern, whatever the two clocks say.
-        let newest = cluster.streams.iter().map(|it| it.identity.saturating_add(1)).max();
-        let options = LinkPattern { since: self.local().now().as_nanos().max(newest.unwrap_or_default()), ..options };
-        for stream in cluster.streams.iter().filter(|it| matching_pattern(std::slice::from_ref(&options), it).is_some())
-        {
-            let matched = MatchedStream { cluster: &cluster, stream, options: &options };
-            let name = matched.local_name();
-            let is_linked = self
-                .stream(&name)
-                .is_some_and(|own| own.sources_in(&cluster.cluster_id).any(|it| it.identity == stream.identity));
-            if is_linked || stream.name == options.pattern {
-                self.link_stream(&name, matched, kind).await.map_err(|error| error.about_stream(&name))?;
+/// Joins the results of a command, one for each stream. A failure says which streams are left.
+pub(crate) fn gather(streams: &[Stream], results: Vec<CommandResult>) -> CommandResult {
+    let mut facts = Vec::new();
+    let mut left = Vec::new();
+    let mut first_error = None;
+    for (stream, result) in streams.iter().zip(results) {
+        match result {
+            Ok(of_stream) => facts.extend(of_stream),
+            Err(error) => {
+                left.push(format!("`{}`", stream.name()));
+                first_error.get_or_insert_with(|| error.about_stream(stream.name()));
             }
-            let names = LinkedNames { stream: &name, link: &link.name, source_stream: &stream.name };
-            facts.push(Outcome::Linked(names).to_fact());
         }
-        if facts.is_empty() {
-            facts.push(Outcome::NothingMatched { link: &link.name }.to_fact());
-        }
-
-        let patterns = if kind == CopyKind::Merge { &mut link.stored.merges } else { &mut link.stored.mirrors };
-        patterns.retain(|it| it.pattern != options.pattern);
-        patterns.push(options);
-        self.put_bounded(link).await?;
-        Ok(facts)
     }
-
-    async fn link_stream(&self, name: &str, matched: MatchedStream<'_>, kind: CopyKind) -> Result<(), LinkError> {
-        if kind == CopyKind::Merge {
-            return self.add_merge(name, matched).await;
-        }
-        if matched.stream.name == SCHEMAS.name {
-            self.local().schemas_stream().await?;
-        }
-        match self.stream(name) {
-            Some(own) => self.adopt_mirror(own, matched).await,
-            None if self.identities().contains(&matched.stream.identity) => {
-                Err(LinkRefusal::Exists.because("the stream is here under another name"))
-            }
-            None => self.create_mirror(name, matched).await,
+    match first_error {
+        None => Ok(facts),
+        Some(error) if streams.len() == 1 => Err(error),
+        Some(error) => {
+            let count = left.len();
+            left.truncate(LISTED_STREAMS_MAX);
+            let more = if count > left.len() { ", …" } else { "" };
+            let sentence = format!("It has failed for {count} of {} streams, and only for those", streams.len());
+            Err(error.followed_by(format_args!("{sentence}: {}{more}", left.join(", "))))
         }
     }
 }
 
-fn check_options(options: &LinkPattern, kind: CopyKind) -> Result<(), LinkError> {
-    let is_one = !options.pattern.contains('*');
-    if options.pattern.is_empty() || options.pattern == SCHEMAS.name && !options.rename.is_empty() {
-        return Err(LinkRefusal::Invalid.because("name the streams of the source; `__schemas` keeps its name"));
-    }
-    if !options.rename.is_empty() && !options.rename.contains('%') && !is_one && kind == CopyKind::Mirror {
-        return Err(LinkRefusal::Invalid.because("`--as` needs a `%` for the name in the source"));
-    }
-    if !options.conflicts.is_empty()
-        && (kind == CopyKind::Mirror || ConflictPolicy::from_name(&options.conflicts).is_none())
-    {
-        return Err(LinkRefusal::Invalid.because("`--conflicts` is for merges, and is `all`, `latest` or `report`"));
-    }
-    for name in &options.own_settings {
-        // A check also has the names of other products, and those would still follow.
-        if SettingDefinition::named(name).map_err(|error| LinkRefusal::Invalid.because(error))?.section
-            == SettingSection::SchemaChecks
-        {
-            return Err(LinkRefusal::Invalid.because(format!("`{name}` always follows the source")));
-        }
-    }
-    Ok(())
-}
-
-fn response(facts: Vec<LinkFact>, streams: Vec<String>) -> ChangeLinkResponse {
+pub(crate) fn response(facts: Vec<LinkFact>, streams: Vec<String>) -> ChangeLinkResponse {
     ChangeLinkResponse { lines: facts.iter().map(|fact| fact.text.clone()).collect(), streams, facts }
 }

@@ -2,26 +2,29 @@
 //! can go on after another.
 
 mod adopting;
+pub(crate) mod choosing;
 mod following;
 mod handovers;
 mod positions;
+mod switches;
+mod takeovers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_proto::v1::stored_stream::Handover;
 use liftbridge_proto::v1::{DescribeSourceRequest, LinkedStreamStatus, SourceDescription, SourceStream};
 use liftbridge_types::StreamId;
 use tokio::time::Instant;
 
 pub(crate) use self::adopting::MatchedStream;
 pub(crate) use self::following::matching_pattern;
-pub(crate) use self::handovers::TakeoverWork;
 pub(crate) use self::positions::SyncMode;
+pub(crate) use self::takeovers::TakeoverWork;
 use crate::Links;
 use crate::local_status::StatusEntry;
 use crate::remote::RemoteCluster;
+use crate::rules::switches::{Step, is_switching};
 use crate::state::{CopyStatus, State};
 use crate::stored::{Link, Stream};
 
@@ -43,8 +46,8 @@ pub(crate) struct LinkController {
     reconciled_version: Option<u64>,
     /// What the last look at the streams has found, by their names here.
     stream_errors: Vec<(String, CopyStatus)>,
-    /// The switches for which the source is demoted, by generation.
-    demoted: BTreeMap<StreamId, u64>,
+    /// The switches that are under way, by their first stream.
+    switches: BTreeMap<StreamId, switches::Progress>,
     positions: positions::PositionSync,
 }
 
@@ -89,7 +92,7 @@ impl LinkController {
             last_describe: None,
             reconciled_version: None,
             stream_errors: Vec::new(),
-            demoted: BTreeMap::new(),
+            switches: BTreeMap::new(),
             positions: positions::PositionSync::default(),
         }
     }
@@ -98,15 +101,12 @@ impl LinkController {
         loop {
             let version = self.links.local().version();
             let mut entries = StatusEntries::default();
-            let cluster_id = &self.link.stored.cluster_id;
-            let mut streams = self.links.linked_streams();
-            streams.retain(|stream| {
-                stream.sources_in(cluster_id).chain(&stream.stored.rival).any(|it| it.cluster_id == *cluster_id)
-            });
-            let is_switching = streams.iter().any(|it| matches!(it.stored.handover, Some(Handover::SwitchesUntil(_))));
-
+            let streams = self.watched_streams();
+            let has_switch = streams.iter().any(|it| is_switching(&it.stored));
             let outcome = Box::pin(self.round(&streams, version, &mut entries)).await;
-            let pause = if is_switching && outcome.is_ok() { SWITCH_INTERVAL } else { ROUND_INTERVAL };
+            // Also without an answer of the source, because a takeover has to name the groups that are not copied.
+            self.positions.report(&mut entries);
+            let pause = if has_switch && outcome.is_ok() { SWITCH_INTERVAL } else { ROUND_INTERVAL };
             entries.add("", outcome.err().unwrap_or_else(|| State::Connected.because("")));
             self.publish_status(entries);
             // An operator's command is carried out at once.
@@ -115,14 +115,19 @@ impl LinkController {
         }
     }
 
+    fn watched_streams(&self) -> Vec<Stream> {
+        let mut streams = self.links.linked_streams();
+        streams.retain(|stream| stream.watched_in(&self.link.stored.cluster_id).next().is_some());
+        streams
+    }
+
     async fn round(&mut self, streams: &[Stream], version: u64, entries: &mut StatusEntries) -> Result<(), CopyStatus> {
         // Readiness is read before the source is asked. So the partitions and positions that this round sees are from
         // after the source was demoted, and a finished switch misses none.
-        let ready = Vec::from_iter(streams.iter().filter(|it| self.links.is_ready_to_switch(it)));
-        self.give_up_late_switches(streams).await?;
-
+        let switches = self.links.switches_from(&self.link.stored.cluster_id, streams);
+        self.end_switches(&switches).await?;
         self.describe(streams).await?;
-        self.demote(streams, entries).await;
+        self.settle_roles(streams, entries).await;
 
         if self.reconciled_version != Some(version) {
             self.stream_errors = self.follow(streams).await;
@@ -130,26 +135,34 @@ impl LinkController {
             self.reconciled_version =
                 self.stream_errors.iter().all(|(_, it)| it.state != State::Waiting).then_some(version);
         }
+        for mirror in streams {
+            // No fetcher counts the partitions that could not be added here.
+            if self.source_of(mirror).is_some_and(|theirs| theirs.partitions as usize > mirror.agreed.partitions.len())
+            {
+                entries.of(mirror.name()).is_lag_partial = true;
+            }
+        }
         for (name, status) in &self.stream_errors {
             entries.add(name, status.clone());
         }
 
         // No switch finishes without the last positions, or its groups would read messages again.
-        let mode = if ready.is_empty() { SyncMode::Periodic } else { SyncMode::EndOfSwitch };
-        if let Err(CopyStatus { state, detail, .. }) = self.copy_positions(streams, mode, entries).await {
+        let is_finishing = switches.iter().any(|switch| switch.step == Step::Finish);
+        let mode = if is_finishing { SyncMode::EndOfSwitch } else { SyncMode::Periodic };
+        if let Err(CopyStatus { state, detail, .. }) = self.copy_positions(streams, mode).await {
             return Err(state.because(format_args!("the positions of groups are not copied: {detail}")));
         }
-        self.finish_switches(&ready).await
+        for switch in &switches {
+            self.advance_switch(switch, entries).await?;
+        }
+        Ok(())
     }
 
     /// Brings `self.source` up to date. The source sends no streams if its version is the known one.
     async fn describe(&mut self, streams: &[Stream]) -> Result<(), CopyStatus> {
         let stored = &self.link.stored;
         let patterns = stored.mirrors.iter().chain(&stored.merges).map(|it| &it.pattern);
-        let names = streams
-            .iter()
-            .flat_map(|it| it.sources_in(&stored.cluster_id).chain(&it.stored.rival))
-            .map(|it| &it.stream);
+        let names = streams.iter().flat_map(|it| it.watched_in(&stored.cluster_id)).map(|it| &it.stream);
         let patterns = Vec::from_iter(BTreeSet::from_iter(patterns.chain(names)).into_iter().cloned());
 
         let is_known = self
@@ -157,8 +170,10 @@ impl LinkController {
             .as_ref()
             .is_some_and(|last| last.patterns == patterns && last.at.elapsed() < DESCRIPTION_AGE_MAX);
         let known_version = if is_known { self.source.version } else { 0 };
-        let mut found =
-            self.remote.describe(DescribeSourceRequest { patterns: patterns.clone(), known_version }).await?;
+        let mut found = self
+            .remote
+            .describe(DescribeSourceRequest { patterns: patterns.clone(), known_version, ..Default::default() })
+            .await?;
         if found.version != known_version {
             found.streams.sort_by(|one, other| one.name.cmp(&other.name));
             self.source = found;

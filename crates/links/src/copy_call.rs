@@ -14,9 +14,9 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
-use crate::remote::RemoteCluster;
+use crate::remote::{FilesVersion, RemoteCluster};
 use crate::rules::credit::Credit;
-use crate::state::{CopyStatus, State, waiting};
+use crate::state::{CopyStatus, LOGIN_ENDED, State, waiting};
 
 /// A source sends a sign of life six times as often.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
@@ -44,6 +44,8 @@ pub(crate) struct CopyCall {
     commands: UnboundedSender<SlotCommand>,
     health: Arc<CallHealth>,
     last_slot: AtomicU64,
+    /// The files with which it logs in.
+    pub(crate) files: FilesVersion,
 }
 
 /// How a call is doing.
@@ -99,13 +101,19 @@ impl CopyCall {
             partial: PartialPiece::default(),
         };
         let address = address.to_owned();
+        let files = remote.files_version();
+        let remote = Arc::clone(remote);
         tokio::spawn(async move {
             receiver.remote.on_call_begun();
-            let outcome = receiver.run(&address).await;
+            let outcome = tokio::select! {
+                biased;
+                () = remote.until_outdated(files) => Err(waiting("the link logs in with its new files")),
+                outcome = receiver.run(&address) => outcome,
+            };
             let _ = receiver.health.failure.set(outcome.err().unwrap_or_else(|| waiting("the call was idle")));
             receiver.remote.on_call_ended();
         });
-        Self { commands, health, last_slot: AtomicU64::new(0) }
+        Self { commands, health, last_slot: AtomicU64::new(0), files }
     }
 
     pub(crate) fn is_over(&self) -> bool {
@@ -214,10 +222,11 @@ impl Receiver {
             compresses: self.remote.compresses_from(address),
             ..CopyRequest::default()
         });
-        let server = self.remote.dial(address)?;
+        let connection = self.remote.dial(address)?;
         let silent = || waiting("the source has been silent for a minute");
-        let opening = timeout(IDLE_TIMEOUT, server.copy(UnboundedReceiverStream::new(sent).boxed()));
-        let mut pieces = opening.await.map_err(|_| silent())??;
+        let opening = timeout(IDLE_TIMEOUT, connection.server.copy(UnboundedReceiverStream::new(sent).boxed()));
+        let opened = opening.await.map_err(|_| silent())?;
+        let mut pieces = opened.map_err(|failure| self.remote.on_failure(&connection, failure))?;
 
         let mut ticks = interval(if self.remote.call_limits().bytes_per_second > 0 { RATE_TICK } else { TICK });
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -263,6 +272,11 @@ impl Receiver {
 
     /// Takes in one answer of the source. A slot gets a piece only when its last part has arrived.
     fn on_piece(&mut self, mut piece: CopyPiece) -> Result<(), CopyStatus> {
+        // The source would refuse all further wants of this call, even if the same password works again.
+        if let Some(stop) = piece.stop.take_if(|stop| stop.detail.contains(LOGIN_ENDED)) {
+            return Err(stop.into());
+        }
+
         if !piece.batches.is_empty() {
             // The source has dropped the rest of a piece whose slot was stopped.
             if self.partial.slot != piece.slot {

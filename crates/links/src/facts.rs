@@ -1,12 +1,17 @@
 //! What commands and the status tell operators. Each fact gives both the sentence for people and the fields for
 //! programs, so the two cannot differ. Scripts read the kinds and the fields, so those never change.
 
+mod groups;
+
 use std::fmt;
 use std::ops::Range;
 
 use liftbridge_proto::v1::{LinkFact, LinkedStreamStatus, StoredTakeover};
 use liftbridge_types::Timestamp;
+use liftbridge_types::internal_streams::SCHEMAS;
 
+pub(crate) use self::groups::GroupProblem;
+use crate::source::queue_label;
 use crate::state::format_time;
 
 /// What a command has done, or what a dry run has found.
@@ -18,7 +23,13 @@ pub(crate) enum Outcome<'a> {
     MirrorWithoutPattern { stream: &'a str },
     Linked(LinkedNames<'a>),
     NothingMatched { link: &'a str },
-    WouldTakeOver { stream: &'a str, status: &'a LinkedStreamStatus },
+    WouldSwitch { stream: &'a str },
+    Writable { stream: &'a str },
+    TakenAlong { stream: &'a str, group: &'a str },
+    RegistryTakenAlong,
+    GroupMoves { group: &'a str },
+    QueueMoves { queue: &'a str },
+    QueueResumed { stream: &'a str, queue: &'a str },
     TakeoverBegun { stream: &'a str },
     SwitchBegun { stream: &'a str },
     Rejoined(LinkedNames<'a>),
@@ -45,6 +56,8 @@ pub(crate) enum StrayFate {
     Kept,
     Published,
     RemovedByRetention,
+    Discarded,
+    Damaged,
 }
 
 /// A remark in the status of a stream.
@@ -68,20 +81,15 @@ pub(crate) enum Note<'a> {
     GroupHasCommitted {
         group: &'a str,
     },
-    GroupHasMembers {
+    Group {
         group: &'a str,
+        problem: &'a GroupProblem,
     },
-    QueueNeedsUpgrade {
-        group: &'a str,
+    QueueMoved {
+        queue: &'a str,
     },
-    QueueMemoryFull {
-        group: &'a str,
-    },
-    QueueNameTaken {
-        group: &'a str,
-    },
-    QueueReplaysBehind {
-        group: &'a str,
+    SwitchWaits {
+        cause: &'a str,
     },
 }
 
@@ -95,7 +103,7 @@ pub(crate) enum Cause<'a> {
     Other { detail: &'a str },
 }
 
-fn fact(kind: &str, text: impl fmt::Display) -> LinkFact {
+pub(crate) fn fact(kind: &str, text: impl fmt::Display) -> LinkFact {
     LinkFact { kind: kind.to_owned(), text: text.to_string(), ..LinkFact::default() }
 }
 
@@ -132,12 +140,17 @@ impl Outcome<'_> {
             Self::MirrorWithoutPattern { stream } => of_stream("mirror-without-pattern", stream),
             Self::Linked(names) => of_names("linked", names),
             Self::NothingMatched { link } => of_link("nothing-matched", link),
-            Self::WouldTakeOver { stream, status } => LinkFact {
-                state: status.state.clone(),
-                count: Some(status.lag_messages),
-                lag_ms: Some(status.lag_ms),
-                ..of_stream("would-take-over", stream)
-            },
+            Self::WouldSwitch { stream } => of_stream("would-switch", stream),
+            Self::Writable { stream } => of_stream("writable", stream),
+            Self::TakenAlong { stream, group } => {
+                LinkFact { group: group.to_owned(), ..of_stream("taken-along", stream) }
+            }
+            Self::RegistryTakenAlong => of_stream("taken-along", SCHEMAS.name),
+            Self::GroupMoves { group } => LinkFact { group: group.to_owned(), ..fact("group-moves", self) },
+            Self::QueueMoves { queue } => LinkFact { group: queue_label(queue), ..fact("group-moves", self) },
+            Self::QueueResumed { stream, queue } => {
+                LinkFact { group: queue_label(queue), ..of_stream("queue-resumed", stream) }
+            }
             Self::TakeoverBegun { stream } => of_stream("takeover-begun", stream),
             Self::SwitchBegun { stream } => of_stream("switch-begun", stream),
             Self::Rejoined(names) => of_names("rejoined", names),
@@ -156,6 +169,8 @@ impl Outcome<'_> {
                 let kind = match fate {
                     StrayFate::Kept => "strays",
                     StrayFate::Published => "strays-published",
+                    StrayFate::Discarded => "strays-discarded",
+                    StrayFate::Damaged => "strays-damaged",
                     StrayFate::RemovedByRetention => "strays-removed",
                 };
                 with_offsets(offsets, LinkFact { partition: Some(partition), ..of_stream(kind, stream) })
@@ -183,13 +198,15 @@ impl fmt::Display for Outcome<'_> {
             Self::NothingMatched { .. } => {
                 f.write_str("The source has no such stream that the link may read. Later ones will be copied.")
             }
-            Self::WouldTakeOver { stream, status } => write!(
-                f,
-                "{stream}  {}, {} s behind; {} messages are known to be missing, and later ones may be",
-                status.state,
-                status.lag_ms / 1000,
-                status.lag_messages
-            ),
+            Self::WouldSwitch { stream } => write!(f, "{stream}  would become writable here"),
+            Self::Writable { stream } => write!(f, "{stream}  is writable here"),
+            Self::TakenAlong { stream, group } => write!(f, "{stream}  comes along, because `{group}` needs it"),
+            Self::RegistryTakenAlong => {
+                write!(f, "{}  comes along, so that new schemas can be registered", SCHEMAS.name)
+            }
+            Self::GroupMoves { group } => write!(f, "`{group}` goes on here at its copied position"),
+            Self::QueueMoves { queue } => write!(f, "The queue `{queue}` goes on here, and stops in the other cluster"),
+            Self::QueueResumed { stream, queue } => write!(f, "{stream}  the queue `{queue}` delivers here again"),
             Self::TakeoverBegun { stream } => write!(f, "{stream}  is being taken over"),
             Self::SwitchBegun { stream } => write!(f, "{stream}  is being switched"),
             Self::Rejoined(LinkedNames { stream, link, source_stream }) => {
@@ -210,6 +227,8 @@ impl fmt::Display for Outcome<'_> {
                 let fate = match fate {
                     StrayFate::Kept => "",
                     StrayFate::Published => " were published",
+                    StrayFate::Discarded => " were discarded",
+                    StrayFate::Damaged => " are damaged on disk, and lost",
                     StrayFate::RemovedByRetention => " were removed by retention",
                 };
                 write!(f, "{stream}/{partition}  {}{fate}", offsets_text(offsets))
@@ -235,7 +254,7 @@ impl Note<'_> {
                 partition: Some(partition),
                 last_offset: figures.and_then(|it| it.copied_end.checked_sub(1)),
                 time: figures.and_then(|it| it.last_time),
-                count: figures.map(|it| it.missing),
+                count: figures.filter(|it| it.missing > 0 || !it.is_partial).map(|it| it.missing),
                 next_offset: figures.map(|it| it.next_offset),
                 ..fact("taken-over", format_args!("{}/{partition}  {text}", row.stream))
             },
@@ -248,26 +267,12 @@ impl Note<'_> {
                 let text = format!("`{group}` has committed here, so its position is not copied");
                 LinkFact { group: group.to_owned(), ..fact("group-has-committed", text) }
             }
-            Self::GroupHasMembers { group } => {
-                let text = format!("`{group}` has members here, so its position is not copied");
-                LinkFact { group: group.to_owned(), ..fact("group-has-members", text) }
+            Self::Group { group, problem } => problem.to_fact(group),
+            Self::QueueMoved { queue } => {
+                let text = format!("the queue `{queue}` has moved to the other cluster, and delivers nothing here");
+                LinkFact { group: queue_label(queue), ..fact("queue-moved", text) }
             }
-            Self::QueueNeedsUpgrade { group } => {
-                let text = format!("`{group}` is ordered or paused, so it is not copied: finalize the upgrade here");
-                LinkFact { group: group.to_owned(), ..fact("queue-needs-upgrade", text) }
-            }
-            Self::QueueMemoryFull { group } => {
-                let text = format!("`{group}` is copied without its state: raise `limits.queues.bytes`");
-                LinkFact { group: group.to_owned(), ..fact("queue-memory-full", text) }
-            }
-            Self::QueueNameTaken { group } => {
-                let text = format!("`{group}` is another queue here, so it is left alone: delete it to get the copy");
-                LinkFact { group: group.to_owned(), ..fact("queue-name-taken", text) }
-            }
-            Self::QueueReplaysBehind { group } => {
-                let text = format!("`{group}` may still list dead letters that the source has replayed or discarded");
-                LinkFact { group: group.to_owned(), ..fact("queue-replays-behind", text) }
-            }
+            Self::SwitchWaits { cause } => fact("switch-waits", format_args!("the switch waits, because {cause}")),
         };
         row.notes.push(fact.text.clone());
         row.facts.push(fact);
@@ -310,14 +315,4 @@ impl Cause<'_> {
             Self::Other { detail } => fact("stopped", detail),
         }
     }
-}
-
-/// The sentence that is stored beside the figures of a takeover.
-pub(crate) fn takeover_text(figures: StoredTakeover) -> String {
-    let StoredTakeover { copied_end, last_time, missing, next_offset } = figures;
-    let copied = match copied_end.checked_sub(1).zip(last_time) {
-        Some((last, time)) => format!("copied up to {last} at {}", format_time(Timestamp::from_nanos(time))),
-        None => format!("copied all before {copied_end}"),
-    };
-    format!("{copied}; the source had {missing} more then; new messages begin at {next_offset}")
 }

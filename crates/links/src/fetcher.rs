@@ -1,6 +1,7 @@
 //! One partition's copy of one partition in another cluster. It runs on the leader. Its position follows from the log,
 //! so an attempt may end anywhere.
 
+mod backlog;
 mod last_merged;
 mod local_writes;
 mod merge_check;
@@ -25,12 +26,15 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::copy_call::{ReceivedPiece, Slot};
 use crate::facts::Cause;
 use crate::local_status::FetcherStats;
+use crate::rules::backlogs;
 use crate::rules::conflicts::ConflictPolicy;
 use crate::state::{CopyStatus, PAUSED_IN_SOURCE, State, waiting};
 use crate::stored::{Link, Stream, span};
 use crate::{Links, UNPACKED_BYTES_MAX};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
+/// An older source does not say by itself that its end has become final.
+const SWITCH_BACKOFF_MAX: Duration = Duration::from_millis(500);
 const WAITING_BACKOFF_MAX: Duration = Duration::from_secs(3);
 const STUCK_BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// A source answers at once, but a slow link may have batches ahead of that.
@@ -94,17 +98,29 @@ impl From<CopyStop> for CopyStatus {
 }
 
 impl Fetcher {
-    /// Makes attempts until it is dropped. The pause between them grows while they fail without copying anything.
+    /// Works until it is dropped.
     pub(crate) async fn run(self) {
+        let now = self.links.local().now();
+        self.stats.lock().on_new_fetcher(now);
+        let copies = !matches!(self.assignment.mode, FetcherMode::Takeover { .. });
+        tokio::select! {
+            biased;
+            _ = self.make_attempts() => {}
+            _ = self.watch_backlog(), if copies => {}
+        }
+    }
+
+    /// The pause between the attempts grows while they fail without copying anything.
+    async fn make_attempts(&self) -> Infallible {
         let mut pause = BACKOFF_MIN;
-        self.stats.lock().on_new_fetcher();
         loop {
+            let next_login = self.assignment.link.as_ref().map(|link| self.links.remote(link).next_login());
             let began = Instant::now();
             let copied_bytes = self.stats.lock().copied_bytes;
             let Err(status) = self.attempt().await;
             // `links accept` ends some states. They are checked often.
             let pause_max = match status.state {
-                State::Switching => BACKOFF_MIN,
+                State::Switching => SWITCH_BACKOFF_MAX,
                 State::Waiting | State::Missed | State::Clock | State::Parted => WAITING_BACKOFF_MAX,
                 _ => STUCK_BACKOFF_MAX,
             };
@@ -112,14 +128,18 @@ impl Fetcher {
             pause = if has_worked { BACKOFF_MIN } else { (pause * 2).min(pause_max) };
             self.stats.lock().on_stopped(status, self.links.local().now());
 
-            // A takeover must skip all offsets that the source is known to have used, also under another leader.
-            let unreached_end = self.stats.lock().end_to_save();
-            if let Some(end) = unreached_end
-                && self.update_progress(|progress| progress.source_end = end.get()).await.is_ok()
-            {
-                self.stats.lock().on_end_saved();
+            self.save_backlog().await;
+
+            sleep(BACKOFF_MIN).await;
+            let rest = pause.saturating_sub(BACKOFF_MIN);
+            if let Some(next_login) = next_login {
+                // The refusal may have been due to the login. The server that was refused may need another try.
+                if timeout(rest, next_login).await.is_ok() {
+                    pause = BACKOFF_MIN;
+                }
+            } else {
+                sleep(rest).await;
             }
-            sleep(pause).await;
         }
     }
 
@@ -170,7 +190,10 @@ impl Fetcher {
     }
 
     fn link(&self) -> Result<&Link, CopyStatus> {
-        let removed = || State::Refused.because("there is no link to its source: run `links add`, or `links takeover`");
+        let removed = || {
+            State::Refused
+                .because("there is no link to its source: run `links add`, or `links takeover` if that is gone")
+        };
         self.assignment.link.as_deref().ok_or_else(removed)
     }
 
@@ -182,13 +205,21 @@ impl Fetcher {
             partition: *source_partition,
             next: next.get(),
             is_merge: matches!(mode, FetcherMode::Merge(_)),
+            is_by_origin: source.is_by_origin,
+            follows_deletes: source.options.as_ref().is_some_and(|it| it.follows_deletes),
+            awaits_final_end: matches!(mode, FetcherMode::Switch { .. }),
             from_start: next == Offset::ZERO && *source_partition < source.old_partitions && !self.progress().has_begun,
             ..CopyWant::default()
         }
     }
 
     /// Finds the leader in the source. Returns when that has agreed to the mark, with its first piece.
-    async fn open(&self, want: CopyWant) -> Result<(Slot, ReceivedPiece), CopyStop> {
+    async fn open(&self, mut want: CopyWant) -> Result<(Slot, ReceivedPiece), CopyStop> {
+        // `--start` counts only for the first contact.
+        if want.from_start && want.after_time.is_none() {
+            want.after_time = self.assignment.source.start_time.map(|time| time.saturating_sub(1));
+        }
+        self.note_position(Offset::new(want.next));
         let remote = self.links.remote(self.link()?);
         let mut address = remote.server(self.stats.lock().next_server_index());
         for _ in 0..=REDIRECTS_MAX {
@@ -197,7 +228,7 @@ impl Fetcher {
             let mut first = first.map_err(|_| waiting("the source does not answer for the partition"))??;
             match first.piece.stop.take() {
                 None => {
-                    self.stats.lock().on_opened(&first.piece, &slot.health);
+                    self.stats.lock().on_opened(&first.piece, &slot.health, self.links.local().now());
                     return Ok((slot, first));
                 }
                 Some(stop) if stop.leader.is_empty() => return Err(stop),
@@ -223,8 +254,9 @@ impl Fetcher {
         let _permit = acquired.map_err(|_| waiting("other partitions here take all the memory for copies"))?.ok();
         pieces.iter_mut().for_each(ReceivedPiece::release);
         if let Some(last) = pieces.iter().rfind(|it| it.piece.stop.is_none()) {
-            self.stats.lock().source_end = Offset::new(last.piece.end);
+            self.stats.lock().on_received(&last.piece, self.links.local().now());
         }
+        self.check_encryption(&pieces)?;
         Ok(Round { pieces, _permit })
     }
 
@@ -272,7 +304,9 @@ impl Fetcher {
         let saved = self.progress();
         let missed = State::Missed.name();
         let lost = span(self.assignment.partition, offsets);
-        if saved.missed.contains(&lost) {
+        let gaps = self.stats.lock().source_gaps();
+        let count = backlogs::messages_in(lost.start..lost.end, &gaps);
+        if count == 0 || saved.missed.contains(&lost) {
             return Ok(());
         }
         let stops = self.assignment.source.options.as_ref().is_some_and(|it| it.stops_at_gap);
@@ -283,13 +317,16 @@ impl Fetcher {
 
         // A copy that goes on by itself still shows `missed` until an operator has accepted the loss.
         self.update_progress(|progress| {
-            progress.missed.drain(..progress.missed.len().saturating_sub(MISSED_RANGES_MAX - 1));
+            for old in progress.missed.drain(..progress.missed.len().saturating_sub(MISSED_RANGES_MAX - 1)) {
+                let count = backlogs::messages_in(old.start..old.end, &gaps);
+                progress.earlier_missed = progress.earlier_missed.saturating_add(count);
+            }
             progress.missed.push(lost);
             progress.objection = if stops { String::new() } else { missed.to_owned() };
             progress.accepted = String::new();
         })
         .await?;
-        self.stats.lock().missed_offsets += lost.end - lost.start;
+        self.stats.lock().missed_offsets += count;
         Ok(())
     }
 

@@ -12,6 +12,8 @@
 //! | switch | a planned exchange of roles between a mirror and its source. Nothing is lost |
 //! | takeover | a mirror becomes writable without the consent of its source |
 //! | handover | a switch or a takeover that is under way |
+//! | application | streams that queues, transactions or schemas tie together. A failover takes all of them |
+//! | output | a stream that a transaction has written to, seen from a position that it has committed |
 //! | promote, demote | to make a mirror writable, and to make a writable stream a mirror |
 //! | generation | a number that each handover raises. It tells a new request from a late one |
 //! | competing source | a former source that has not confirmed a takeover, and may still take writes |
@@ -24,7 +26,10 @@
 //! | want | the request for one partition in a `Copy` call |
 //! | slot | the number of a want within its call |
 //! | piece | one answer to a want, with batches |
+//! | backlog | what a partition of a source has beyond its copy |
 //! | credit | the bytes that the source may still send in a call. The receiver grants them |
+//! | origin | names the writable stream in which a merged message was published. See `rules::origins` |
+//! | recovery | a merge also takes the source's messages of origins that are gone |
 //! | local write | a record here that has the same key as a merged one |
 //! | incarnation | a merge's run between two partings of its source. Each has its own producer id |
 //!
@@ -55,7 +60,8 @@
 //!
 //! # Which cluster may write
 //!
-//! Begin at `rules::roles`, which has the steps of a switch, a takeover and a rejoin.
+//! Begin at `rules::roles`, which has the steps of a switch, a takeover and a rejoin for one stream.
+//! `rules::switches` keeps the streams of a switch together. The folder `rules/scripts` has examples of both.
 //!
 //! # Modules
 //!
@@ -63,27 +69,42 @@
 //! |---|---|
 //! | `rules` | marks, gaps, credit, conflicts, positions, settings and roles; no I/O |
 //! | `stored` | links and linked streams in the metadata |
+//! | `first_stream` | the stream whose topic id all its mirrors show to Kafka's clients |
 //! | `local_log` | reads of a partition that is led here |
 //! | `source` | what a server answers to the links of other clusters |
 //! | [`port`], `remote`, `copy_call` | the way to another cluster, and the call that carries the batches |
 //! | `fetcher` | one partition's copy of one other partition, on its leader |
 //! | `controller` | the controller's part: new streams, settings, positions, switches and takeovers |
+//! | `encryption`, `deletes` | how a copy follows its source's encryption, and the deletions of its clients |
 //! | `supervisor` | starts and ends fetchers and link controllers as the metadata changes |
-//! | `commands`, `failover`, `strays`, `access` | what operators ask for |
+//! | `commands`, `patterns`, `failover`, `rejoin`, `accept`, `reset`, `strays`, `access` | what operators ask for |
 //! | `state`, `local_status`, `status` | how the links are doing |
+//! | `check` | whether a failover would work now, for `links check` and for its metric |
 //! | `facts` | what operators are told, as sentences and as fields |
 
+mod accept;
 mod access;
+mod check;
 mod commands;
+mod concurrently;
 mod controller;
 mod copy_call;
+mod deletes;
+mod encryption;
 mod facts;
 mod failover;
 mod fetcher;
+mod first_stream;
 mod local_log;
 mod local_status;
+mod losses;
+mod merge_history;
+mod patterns;
 pub mod port;
+mod rejoin;
 mod remote;
+mod reset;
+mod restoring;
 mod rules;
 mod source;
 mod state;
@@ -97,7 +118,7 @@ use std::path::PathBuf;
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Weak};
 
-use liftbridge_broker::{Broker, LinkCalls, LinkService};
+use liftbridge_broker::{Broker, FailoverReadiness, LinkCalls, LinkService};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -135,6 +156,8 @@ pub struct Links {
     dialer: Option<Arc<dyn port::Dialer>>,
     remotes: Mutex<BTreeMap<String, Arc<remote::RemoteCluster>>>,
     local_status: Mutex<local_status::LocalStatus>,
+    /// What the last check for the metric has found. Only the controller has it.
+    readiness: Mutex<Vec<FailoverReadiness>>,
     /// The calls that share [`LinksConfig::bytes_max`].
     call_count: Arc<AtomicUsize>,
     /// The fetchers that share the memory for keys.
@@ -152,6 +175,7 @@ impl Links {
             dialer,
             remotes: Mutex::default(),
             local_status: Mutex::default(),
+            readiness: Mutex::default(),
             call_count: Arc::default(),
             index_count: AtomicUsize::new(0),
             unpacked: Semaphore::new(UNPACKED_BYTES_MAX as usize),

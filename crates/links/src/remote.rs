@@ -1,27 +1,44 @@
-//! The way to another cluster. Certificates and logins are files on each server, and are read for each connection.
-//! So the metadata has no secret, and no request names a path.
+//! The way to another cluster. Certificates and logins are files on each server, so the metadata has no secret, and
+//! no request names a path.
+//!
+//! Questions always use the present files. A `Copy` call keeps its login until that ends, or until the source has
+//! accepted newer files. So it does not matter which of the two clusters gets a new password first.
+
+mod files;
+mod surveys;
+#[cfg(test)]
+mod tests;
 
 use std::collections::HashMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use liftbridge_broker::LinkRefusal;
-use liftbridge_client::{Client, ClientBuilder, Credentials, Password, TlsOptions};
+use liftbridge_client::{Client, ClientBuilder};
 use liftbridge_proto::v1::{CopyWant, DescribeSourceRequest, LinkAddress, SourceDescription};
 use liftbridge_types::{WrittenAddress, is_loopback};
 use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::{Code, Status};
 
-use crate::Links;
+pub(crate) use self::files::FilesVersion;
+use self::files::{LinkFolder, unusable};
+use self::surveys::NextSurvey;
 use crate::copy_call::{CopyCall, Slot};
 use crate::port::{Dialer, GrpcSourceServer, ResponseFuture, SourceServer};
 use crate::rules::credit::{CallLimits, WINDOW_BYTES_MAX};
 use crate::state::{CopyStatus, State, waiting};
 use crate::stored::Link;
+use crate::{Links, LinksConfig};
 
 /// How long a question may take. It shares a slow link with the batches.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a server is not shown the same files again after it has refused them.
+const LOGIN_PAUSE: Duration = Duration::from_secs(3);
+/// How often a `Copy` call looks for new files.
+const FILES_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This server's connections to the source of one link. Its fetchers and its link controller share them.
 #[derive(Debug)]
@@ -29,8 +46,11 @@ pub(crate) struct RemoteCluster {
     /// Empty before the first contact.
     pub(crate) cluster_id: String,
     address: LinkAddress,
-    /// Where the link's certificates and login are. `None` without `links.directory`.
-    folder: Option<PathBuf>,
+    folder: LinkFolder,
+    /// The recent ones, by the address of the source's server.
+    failed_logins: Mutex<HashMap<String, FailedLogin>>,
+    /// The newest files with which a question was answered. `None` after a failed login.
+    accepted: watch::Sender<Option<FilesVersion>>,
     /// The credit that the calls of all links on this server divide among them.
     bytes_max: u64,
     /// The calls of all links, and of this one.
@@ -40,9 +60,26 @@ pub(crate) struct RemoteCluster {
     calls: Mutex<HashMap<String, CopyCall>>,
     /// The server for questions. After a failure it is the next one.
     server_index: AtomicUsize,
-    client: Mutex<Option<Arc<dyn SourceServer>>>,
+    connection: Mutex<Option<Arc<Connection>>>,
+    next_survey: Mutex<NextSurvey>,
     /// `None` means gRPC.
     dialer: Option<Arc<dyn Dialer>>,
+}
+
+/// One server of the source, and the files with which it was dialed.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    pub(crate) server: Arc<dyn SourceServer>,
+    address: String,
+    files: FilesVersion,
+}
+
+/// A refused password or token, or a certificate that one side does not accept.
+#[derive(Debug)]
+struct FailedLogin {
+    files: FilesVersion,
+    at: Instant,
+    status: CopyStatus,
 }
 
 impl Links {
@@ -59,18 +96,7 @@ impl Links {
     }
 
     pub(crate) fn new_remote(&self, link: &Link) -> RemoteCluster {
-        RemoteCluster {
-            cluster_id: link.stored.cluster_id.clone(),
-            address: link.stored.address.clone().unwrap_or_default(),
-            folder: self.config.directory.as_ref().map(|directory| directory.join(&link.name)),
-            bytes_max: self.config.bytes_max,
-            all_calls: Arc::clone(&self.call_count),
-            own_calls: AtomicUsize::new(0),
-            calls: Mutex::default(),
-            server_index: AtomicUsize::new(0),
-            client: Mutex::default(),
-            dialer: self.dialer.clone(),
-        }
+        RemoteCluster::new(link, &self.config, Arc::clone(&self.call_count), self.dialer.clone())
     }
 }
 
@@ -78,7 +104,31 @@ fn is_on_this_machine(address: &str) -> bool {
     WrittenAddress::parse(address).is_ok_and(|it| it.host.is_none_or(|host| is_loopback(&host)))
 }
 
+/// Whether the failure is about the request. Another server, or another connection, would say the same.
+fn is_ordinary_refusal(failure: &Status) -> bool {
+    matches!(failure.code(), Code::PermissionDenied | Code::FailedPrecondition | Code::InvalidArgument)
+        || failure.metadata().get(liftbridge_proto::REASON).is_some_and(|reason| reason == "stale")
+}
+
 impl RemoteCluster {
+    fn new(link: &Link, config: &LinksConfig, all_calls: Arc<AtomicUsize>, dialer: Option<Arc<dyn Dialer>>) -> Self {
+        Self {
+            cluster_id: link.stored.cluster_id.clone(),
+            address: link.stored.address.clone().unwrap_or_default(),
+            folder: LinkFolder::new(config.directory.as_ref().map(|directory| directory.join(&link.name))),
+            failed_logins: Mutex::default(),
+            accepted: watch::Sender::new(None),
+            bytes_max: config.bytes_max,
+            all_calls,
+            own_calls: AtomicUsize::new(0),
+            calls: Mutex::default(),
+            server_index: AtomicUsize::new(0),
+            connection: Mutex::default(),
+            next_survey: Mutex::default(),
+            dialer,
+        }
+    }
+
     /// One of the link's servers. Each `server_index` gives the next one.
     pub(crate) fn server(&self, server_index: usize) -> String {
         let servers = &self.address.servers;
@@ -95,85 +145,132 @@ impl RemoteCluster {
         self.address.routes.get(server).cloned().unwrap_or(advertised)
     }
 
-    /// The text of a file in the link's folder. `None` if there is no such file or folder.
-    fn file(&self, name: &str) -> Result<Option<String>, CopyStatus> {
-        let Some(path) = self.folder.as_ref().map(|folder| folder.join(name)) else { return Ok(None) };
-        match std::fs::read_to_string(&path) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            read => {
-                // Some editors begin a file with a byte order mark.
-                read.map(|text| Some(text.trim_start_matches('\u{feff}').to_owned())).map_err(|error| {
-                    CopyStatus::refused(LinkRefusal::BadLinkFiles, format_args!("`{}`: {error}", path.display()))
-                })
-            }
-        }
-    }
-
     /// Prepares a client with the link's files. Unless the link has `--plaintext`, it uses TLS outside of loopback, and
-    /// wherever it has certificates. A `login` goes before a `token`.
+    /// wherever it has certificates.
     pub(crate) fn builder(&self, address: &str) -> Result<ClientBuilder, CopyStatus> {
+        let files = self.folder.read().files?;
         let mut builder = Client::builder([address]);
-        let authority = self.file("ca.pem")?;
-        let identity = self.file("cert.pem")?.zip(self.file("key.pem")?);
+        let tls = files.tls();
         if self.address.is_plaintext {
             builder = builder.allow_plaintext_credentials();
-        } else if authority.is_some() || identity.is_some() || !is_on_this_machine(address) {
-            let mut tls = TlsOptions::default();
-            if let Some(authority) = authority {
-                tls = tls.ca_pem(authority);
-            }
-            if let Some((cert, key)) = identity {
-                tls = tls.identity_pem(cert, key);
-            }
-            builder = builder.tls(tls);
+        } else if tls.is_some() || !is_on_this_machine(address) {
+            builder = builder.tls(tls.unwrap_or_default());
         }
-
-        let of_login = |text: String| {
-            let (user, password) = text.trim_end_matches(['\r', '\n']).split_once(':')?;
-            Credentials::password(user, &Password::new(password).ok()?).ok()
-        };
-        let credentials = match (self.file("login")?, self.file("token")?) {
-            (Some(login), _) => of_login(login),
-            (None, Some(token)) => Credentials::token(token.trim()).ok(),
-            (None, None) => return Ok(builder),
-        };
-        let unusable = || {
-            CopyStatus::refused(
-                LinkRefusal::BadLinkFiles,
-                "the link's file `login` must have USER:PASSWORD, or `token` a token",
-            )
-        };
-        Ok(builder.credentials(credentials.ok_or_else(unusable)?))
+        if let Some(credentials) = files.credentials()? {
+            builder = builder.credentials(credentials);
+        }
+        Ok(builder)
     }
 
-    pub(crate) fn dial(&self, address: &str) -> Result<Arc<dyn SourceServer>, CopyStatus> {
-        if let Some(dialer) = &self.dialer {
-            return Ok(dialer.dial(address));
-        }
-        let client = self.builder(address)?.for_link(u32::try_from(WINDOW_BYTES_MAX).unwrap_or(u32::MAX));
-        Ok(Arc::new(GrpcSourceServer(client.map_err(|error| CopyStatus::refused(LinkRefusal::BadLinkFiles, error))?)))
+    pub(crate) fn files_version(&self) -> FilesVersion {
+        self.folder.read().version
     }
 
-    /// Asks one server. After a failure, the next question goes to another one.
+    /// Nothing is sent before the first call. It fails at once if the server has just refused the same files.
+    pub(crate) fn dial(&self, address: &str) -> Result<Connection, CopyStatus> {
+        let files = self.files_version();
+        let mut failed_logins = self.failed_logins.lock();
+        failed_logins.retain(|_, failed| failed.files == files && failed.at.elapsed() < LOGIN_PAUSE);
+        if let Some(failed) = failed_logins.get(address) {
+            return Err(failed.status.clone());
+        }
+        drop(failed_logins);
+
+        let server: Arc<dyn SourceServer> = if let Some(dialer) = &self.dialer {
+            dialer.dial(address)
+        } else {
+            let window_bytes = u32::try_from(WINDOW_BYTES_MAX).unwrap_or(u32::MAX);
+            Arc::new(GrpcSourceServer(self.builder(address)?.for_link(window_bytes).map_err(unusable)?))
+        };
+        Ok(Connection { server, address: address.to_owned(), files })
+    }
+
+    /// Explains why a call has failed, and remembers it if the login or a certificate was the cause.
+    pub(crate) fn on_failure(&self, connection: &Connection, failure: Status) -> CopyStatus {
+        let is_unauthenticated = failure.code() == Code::Unauthenticated;
+        let mut status = CopyStatus::from(failure);
+        if is_unauthenticated && self.folder.read().files.is_ok_and(|files| files.has_blank_after_password()) {
+            status
+                .detail
+                .push_str(". The line in the link's file `login` ends in a blank, which counts as a character");
+        }
+        if is_unauthenticated || status.refusal == LinkRefusal::BadLinkFiles {
+            let failed = FailedLogin { files: connection.files, at: Instant::now(), status: status.clone() };
+            self.failed_logins.lock().insert(connection.address.clone(), failed);
+            // The fetchers wait for a success, so this change wakes none.
+            self.accepted.send_if_modified(|accepted| {
+                accepted.take_if(|version| *version <= connection.files);
+                false
+            });
+        }
+        status
+    }
+
+    /// Ends when the source accepts new files, or the old ones after a failed login. It counts from this call on.
+    pub(crate) fn next_login(&self) -> impl Future<Output = ()> + use<> {
+        let mut accepted = self.accepted.subscribe();
+        async move {
+            let _ = accepted.changed().await;
+        }
+    }
+
+    fn is_outdated(&self, files: FilesVersion) -> bool {
+        *self.accepted.borrow() > Some(files)
+    }
+
+    /// Ends when the source has accepted newer files than these.
+    pub(crate) async fn until_outdated(&self, files: FilesVersion) {
+        while !self.is_outdated(files) {
+            sleep(FILES_INTERVAL).await;
+            if self.files_version() != files {
+                let _ = self.describe(DescribeSourceRequest::default()).await;
+            }
+        }
+    }
+
+    /// The connection that all questions share.
+    fn connection(&self) -> Result<Arc<Connection>, CopyStatus> {
+        let files = self.files_version();
+        let mut shared = self.connection.lock();
+        if let Some(known) = shared.as_ref().filter(|known| known.files >= files) {
+            return Ok(Arc::clone(known));
+        }
+        let dialed = self.dial(&self.current_server());
+        if dialed.is_err() {
+            self.server_index.fetch_add(1, Ordering::Relaxed);
+        }
+        Ok(Arc::clone(shared.insert(Arc::new(dialed?))))
+    }
+
+    /// Goes on to the next server. Questions that fail together do that only once.
+    fn leave(&self, failed: &Arc<Connection>) {
+        let mut shared = self.connection.lock();
+        if shared.take_if(|known| Arc::ptr_eq(known, failed)).is_some() {
+            self.server_index.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Asks one server. If that one fails, the next question goes to another one.
     pub(crate) async fn ask<T>(
         &self,
         call: impl FnOnce(&dyn SourceServer) -> ResponseFuture<T>,
     ) -> Result<T, CopyStatus> {
-        let known = self.client.lock().clone();
-        let asking = async {
-            let client = known.map_or_else(|| self.dial(&self.current_server()), Ok)?;
-            let answer = tokio::time::timeout(REQUEST_TIMEOUT, call(&*client)).await;
-            Ok::<_, CopyStatus>((client, answer.map_err(|_| waiting("the source does not answer in time"))??))
-        };
-        match asking.await {
-            Ok((client, answer)) => {
-                *self.client.lock() = Some(client);
+        let connection = self.connection()?;
+        match timeout(REQUEST_TIMEOUT, call(&*connection.server)).await {
+            Ok(Ok(answer)) => {
+                if *self.accepted.borrow() < Some(connection.files) {
+                    self.accepted.send_replace(Some(connection.files));
+                }
                 Ok(answer)
             }
-            Err(status) => {
-                self.server_index.fetch_add(1, Ordering::Relaxed);
-                *self.client.lock() = None;
-                Err(status)
+            Ok(Err(failure)) if is_ordinary_refusal(&failure) => Err(failure.into()),
+            Ok(Err(failure)) => {
+                self.leave(&connection);
+                Err(self.on_failure(&connection, failure))
+            }
+            Err(_) => {
+                self.leave(&connection);
+                Err(waiting("the source does not answer in time"))
             }
         }
     }
@@ -186,7 +283,12 @@ impl RemoteCluster {
             match self.ask(|it| it.describe(request)).await {
                 Ok(found) if found.cluster_id == self.cluster_id || self.cluster_id.is_empty() => return Ok(found),
                 Ok(found) => return Err(wrong_cluster(&found.cluster_id)),
-                Err(status) if status.state == State::Waiting => failure = status,
+                // Each server has its own certificate.
+                Err(status) if status.state == State::Waiting || status.refusal == LinkRefusal::BadLinkFiles => {
+                    if status.state >= failure.state {
+                        failure = status;
+                    }
+                }
                 Err(status) => return Err(status),
             }
         }
@@ -196,7 +298,7 @@ impl RemoteCluster {
     /// Asks the server at `address` for a partition, on the one call that this server has to it.
     pub(crate) fn want(self: &Arc<Self>, address: &str, want: CopyWant) -> Slot {
         let mut calls = self.calls.lock();
-        calls.retain(|_, call| !call.is_over());
+        calls.retain(|_, call| !call.is_over() && !self.is_outdated(call.files));
         calls.entry(address.to_owned()).or_insert_with(|| CopyCall::begin(self, address)).want(want)
     }
 

@@ -1,6 +1,7 @@
 //! The states of a linked stream, and why a copy stands still.
 
 use std::fmt::Display;
+use std::io;
 use std::time::UNIX_EPOCH;
 
 use liftbridge_broker::{LinkError, LinkRefusal};
@@ -12,6 +13,9 @@ use crate::facts::Cause;
 
 /// A source sends only a state and its detail. The copying cluster knows a pause by this text, so it never changes.
 pub(crate) const PAUSED_IN_SOURCE: &str = "the partition is paused in the source: resume it there";
+
+/// A source says this after a new password, or the removal of the link's user.
+pub(crate) const LOGIN_ENDED: &str = "the login has ended";
 
 macro_rules! states {
     ($($state:ident = $name:literal,)*) => {
@@ -141,10 +145,19 @@ pub(crate) fn waiting(detail: impl Display) -> CopyStatus {
     State::Waiting.because(detail)
 }
 
+/// The TLS library gives this kind to what either side refuses. A connection that only breaks has another one.
+fn is_refusal_of_tls(cause: &(dyn std::error::Error + 'static)) -> bool {
+    cause.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::InvalidData)
+}
+
 impl From<Status> for CopyStatus {
     fn from(status: Status) -> Self {
         let cause = std::iter::successors(std::error::Error::source(&status), |it| it.source()).last();
         match (status.code(), cause) {
+            (_, Some(cause)) if is_refusal_of_tls(cause) => Self::refused(
+                LinkRefusal::BadLinkFiles,
+                format_args!("{cause}. Check the link's `ca.pem` and `cert.pem`, and the source's certificate"),
+            ),
             (_, Some(cause)) => waiting(format_args!("the source does not answer: {cause}")),
             (Code::Unimplemented, _) => {
                 Self::refused(LinkRefusal::FeatureLevel, "the source's release has no links: upgrade it")

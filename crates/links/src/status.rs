@@ -7,17 +7,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use liftbridge_broker::{DegradedLink, LinkService};
+use liftbridge_broker::{DegradedLink, FailoverReadiness, LinkService, MirroredStream};
 use liftbridge_client::status_from_wire;
+use liftbridge_metadata_raft::CataloguedStream;
 use liftbridge_proto::v1::stored_stream::Handover;
 use liftbridge_proto::v1::{LinkAnswer, LinkFact, LinkQuestion, LinkedStreamStatus, StoredSource};
-use liftbridge_types::LinkedStream;
 use liftbridge_types::internal_streams::SCHEMAS;
+use liftbridge_types::{LinkedStream, PartitionId, StreamSettings};
 use prost::Message;
 
 use crate::Links;
-use crate::facts::{Cause, Note};
+use crate::facts::{Cause, Note, fact};
 use crate::local_status::{FetcherKey, StatusEntry};
+use crate::losses::copied_partitions;
+use crate::merge_history::with_shortfall;
 use crate::source::positions_to_wire;
 use crate::state::{CopyStatus, Severity, State, waiting};
 use crate::stored::{Link, Stream};
@@ -75,7 +78,11 @@ impl StatusTable {
         row.kind = part.kind.max(std::mem::take(&mut row.kind));
         row.lag_ms = row.lag_ms.max(part.lag_ms);
         row.worst_lag_ms = row.worst_lag_ms.max(part.worst_lag_ms);
-        row.lag_messages += part.lag_messages;
+        row.lag_messages = row.lag_messages.saturating_add(part.lag_messages);
+        row.held_back_messages = row.held_back_messages.saturating_add(part.held_back_messages);
+        row.is_lag_partial |= part.is_lag_partial;
+        row.lag_as_of = row.lag_as_of.into_iter().chain(part.lag_as_of).min();
+        row.counted_partitions += part.counted_partitions;
         row.bytes_per_second += part.bytes_per_second;
         row.copied_bytes += part.copied_bytes;
         row.missed_offsets += part.missed_offsets;
@@ -88,7 +95,8 @@ impl StatusTable {
         let is_note = |fact: &LinkFact| fact.state.is_empty();
         for fact in part.facts {
             let limit = if is_note(&fact) { NOTES_MAX } else { CAUSES_MAX };
-            if row.facts.iter().filter(|known| is_note(known) == is_note(&fact)).count() < limit {
+            let is_first_loss = is_loss(&fact) && !row.facts.iter().any(is_loss);
+            if is_first_loss || row.facts.iter().filter(|known| is_note(known) == is_note(&fact)).count() < limit {
                 row.facts.push(LinkFact { stream: row.stream.clone(), ..fact });
             }
         }
@@ -100,6 +108,10 @@ impl StatusTable {
             self.add(part);
         }
     }
+}
+
+fn is_loss(fact: &LinkFact) -> bool {
+    fact.state == State::Missed.name()
 }
 
 fn needs_operator(status: &LinkedStreamStatus) -> bool {
@@ -121,6 +133,16 @@ fn row(links: &[Link], stream: &Stream, source: Option<&StoredSource>) -> Linked
         kind: kind.to_owned(),
         ..LinkedStreamStatus::default()
     }
+}
+
+/// The state of a switch or a takeover is worse than `waiting`, and would hide why it does not end.
+fn with_cause_of_wait(mut row: LinkedStreamStatus, of_fetchers: &[StatusEntry]) -> LinkedStreamStatus {
+    if let Some(entry) = of_fetchers.iter().find(|it| it.status.state == State::Waiting.name()) {
+        let note = fact("partition-waits", format_args!("a partition waits: {}", entry.status.detail));
+        row.notes.push(note.text.clone());
+        row.facts.push(note);
+    }
+    row
 }
 
 fn entry_of(status: CopyStatus, mut row: LinkedStreamStatus) -> StatusEntry {
@@ -152,6 +174,9 @@ impl Links {
                         .range(key(0)..=key(u32::MAX))
                         .map(|(key, stats)| stats.lock().status_entry(key.source_partition, now)),
                 );
+                if stream.stored.handover.is_some() {
+                    table.add(with_cause_of_wait(row(&links, stream, Some(source)), &of_fetchers));
+                }
                 let LinkedStreamStatus { link, stream, kind, .. } = row(&links, stream, Some(source));
                 for StatusEntry { status: part, severity } in of_fetchers {
                     // With such a lag, the source's retention may soon remove messages that are not copied yet.
@@ -208,6 +233,9 @@ impl Links {
             for group in &stored.own_groups {
                 Note::GroupHasCommitted { group }.add_to(&mut own);
             }
+            for queue in &stored.stopped_queues {
+                Note::QueueMoved { queue }.add_to(&mut own);
+            }
         }
 
         table.add_entry(match &stored.handover {
@@ -222,6 +250,9 @@ impl Links {
             None if own.kind == "source" => entry_of(State::Writable.because(""), own),
             None => StatusEntry { status: own, ..StatusEntry::default() },
         });
+        for source in stored.merged.iter().filter(|it| !it.shortfall.is_empty()) {
+            table.add(with_shortfall(row(links, stream, Some(source)), source));
+        }
         for source in stored.merged.iter().filter(|it| !it.obstacle.is_empty()) {
             let obstacle = State::Refused.because(&source.obstacle).caused_by_user();
             table.add_entry(entry_of(obstacle, row(links, stream, Some(source))));
@@ -248,7 +279,19 @@ impl Links {
         }
         for stream in &streams {
             for source in stream.stored.mirrored.iter().chain(&stream.stored.merged) {
-                table.add_unless_known(entry_of(waiting("no server copies it now"), row(&links, stream, Some(source))));
+                let empty = row(&links, stream, Some(source));
+                let key = RowKey::of(&empty);
+                table.add_unless_known(entry_of(waiting("no server copies it now"), empty));
+
+                // Several sources of one link can share a row.
+                let sources = Vec::from_iter(stream.sources_in(&source.cluster_id));
+                let partitions: usize = sources.iter().map(|it| copied_partitions(stream, it)).sum();
+                let missed = sources.iter().map(|it| self.missed_messages(stream, it)).fold(0, u64::saturating_add);
+                let row = table.rows.entry(key).or_default();
+                // A partition has no leader, or its leader is silent or of an older release.
+                row.is_lag_partial |= row.counted_partitions < partitions as u64;
+                // The servers count only from their start.
+                row.missed_offsets = row.missed_offsets.max(missed);
             }
         }
         table.rows.into_values().collect()
@@ -259,17 +302,22 @@ impl LinkService for Links {
     fn answer(&self, question: Bytes) -> BoxFuture<'_, Bytes> {
         let answering = async move {
             let mut answer = LinkAnswer::default();
-            let LinkQuestion { positions, mirrors, replaced_queue } =
+            let LinkQuestion { awaited_version, positions, mirrors, replaced_queue } =
                 LinkQuestion::decode(question).unwrap_or_default();
+            if let Some(version) = awaited_version {
+                self.catch_up_to(version).await;
+                return Bytes::new();
+            }
             if let Some(queue) = replaced_queue {
                 self.local().reload_queue(queue);
                 return Bytes::new();
             }
             match positions {
-                Some(asked) => match self.local().local_positions(&asked.streams.into_iter().collect()).await {
-                    Ok(positions) => answer.groups = positions.into_iter().map(positions_to_wire).collect(),
-                    Err(_) => answer.is_partial = true,
-                },
+                Some(asked) => {
+                    let found = self.local().local_positions(&asked.streams.into_iter().collect()).await;
+                    answer.groups = found.groups.into_iter().map(positions_to_wire).collect();
+                    answer.is_partial = found.failure.is_some();
+                }
                 None if !mirrors.is_empty() => {
                     answer.in_step = self.local_status.lock().in_sync_partitions(&mirrors.into_iter().collect())
                 }
@@ -298,8 +346,30 @@ impl LinkService for Links {
         degraded
     }
 
+    fn failover_readiness(&self) -> Vec<FailoverReadiness> {
+        self.readiness.lock().clone()
+    }
+
+    fn objection_to_settings(&self, stream: &str, wanted: &StreamSettings) -> Option<String> {
+        let stream = self.stream(stream)?;
+        let present = self.local().effective_settings(&stream.agreed.overrides);
+        crate::rules::settings::objection(&stream.stored, &present, wanted)
+    }
+
+    fn restored_values(&self, stream: &CataloguedStream) -> BTreeMap<PartitionId, Bytes> {
+        self.restored_partitions(stream)
+    }
+
     fn has_to_skip_schema_ids(&self) -> bool {
         self.stream(SCHEMAS.name).is_some_and(|stream| stream.stored.skips_ids)
+    }
+
+    fn mirrored_streams(&self) -> Vec<MirroredStream> {
+        self.linked_streams().into_iter().filter_map(Stream::into_mirrored).collect()
+    }
+
+    fn has_queue_moved(&self, stream: &str, queue: &str) -> bool {
+        self.stream(stream).is_some_and(|stream| stream.stored.stopped_queues.iter().any(|name| name == queue))
     }
 
     fn local_status(&self) -> Vec<LinkedStream> {
@@ -333,10 +403,16 @@ fn with_remedy(mut row: LinkedStreamStatus) -> LinkedStreamStatus {
         }
         (State::Parted | State::Recreated, "merge") => "Run `links accept` to go on with the source's later messages",
         (State::SourceGone, "merge") => "Run `links remove`",
-        (State::Parted | State::Recreated | State::SourceGone, _) => {
-            "Keep this copy with `links takeover`, or copy anew with `links reset`"
+        (State::Parted, _) => {
+            "Copy it anew with `links reset`. That saves its strays; back it up first if the source has lost other \
+             messages. `links takeover` would demote the source, and leave the newer messages there behind"
         }
-        (State::NoWriter, _) => "Unless a switch is under way, run `links takeover` in one of them",
+        (State::Recreated, _) => {
+            "Copy the new stream with `links reset`. That deletes the old one here, so back it up first if you need \
+             it. `links takeover` would keep only the old one"
+        }
+        (State::SourceGone, _) => "This may be the last copy: keep it with `links takeover`",
+        (State::NoWriter, _) => "Unless a switch is under way, run `links takeover` in the one that is not behind",
         (State::TwoWriters, _) => {
             "Another cluster may still take publishers: run `links rejoin` in the one that should not. If none does, \
              run `links accept` with the stream's name"
@@ -344,7 +420,18 @@ fn with_remedy(mut row: LinkedStreamStatus) -> LinkedStreamStatus {
         _ if row.is_degraded && row.lag_ms > 0 && row.detail.is_empty() => "The lag is above half of the retention",
         _ => "",
     };
-    row.detail = Vec::from_iter([row.detail.as_str(), remedy].into_iter().filter(|it| !it.is_empty())).join(". ");
+    let mut sentences = vec![std::mem::take(&mut row.detail), remedy.to_owned()];
+    if let Some(loss) = row.facts.iter().find(|fact| is_loss(fact) && fact.state != row.state) {
+        sentences.push(format!("It has also `missed` messages: {}", loss.text));
+    }
+    if row.held_back_messages > 0 {
+        let count = row.held_back_messages;
+        let text = format!("{count} messages are in or behind an open transaction in the source, and wait for its end");
+        row.facts.push(LinkFact { stream: row.stream.clone(), count: Some(count), ..fact("held-back", &text) });
+        sentences.push(text);
+    }
+    sentences.retain(|it| !it.is_empty());
+    row.detail = sentences.join(". ");
     if row.kind.is_empty() {
         row.kind = if row.stream.is_empty() { "link" } else { "stream" }.to_owned();
     }

@@ -5,13 +5,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use liftbridge_broker::{AgreedStream, LinkError, LinkRefusal};
-use liftbridge_metadata_raft::{ChangeLinked, ClusterState, LinkCommand, LinkEntry, LinkedPartition};
+use liftbridge_metadata_raft::{ChangeLinked, ClusterState, LinkCommand, LinkEntry, Linked, LinkedPartition};
 use liftbridge_proto::v1::{Gap, PartitionSpan, StoredFeed, StoredLink, StoredPartition, StoredSource, StoredStream};
-use liftbridge_types::{Offset, PartitionId, SettingOverrides};
+use liftbridge_types::{Offset, PartitionId, SettingOverrides, StreamId, Timestamp, matches_name};
 use prost::Message;
 
 use crate::Links;
-use crate::rules::gaps;
+use crate::rules::{gaps, roles};
 
 /// How often a change is made anew because another one came first.
 const ATTEMPTS_MAX: usize = 8;
@@ -41,10 +41,12 @@ pub(crate) struct PartitionState {
     version: u64,
     pub(crate) stored: StoredPartition,
     pub(crate) gaps: Vec<Gap>,
+    /// The strays that were published, saved or discarded. Readers do not get them.
+    pub(crate) hidden: Vec<Range<Offset>>,
 }
 
 /// The metadata has checksums, and only this crate writes the values.
-fn value_of<T: Message + Default>(entry: &LinkEntry) -> T {
+pub(crate) fn value_of<T: Message + Default>(entry: &LinkEntry) -> T {
     T::decode(entry.value.clone()).unwrap_or_default()
 }
 
@@ -56,21 +58,51 @@ pub(crate) fn span(partition: PartitionId, offsets: &Range<Offset>) -> Partition
     PartitionSpan { partition: partition.get(), start: offsets.start.get(), end: offsets.end.get() }
 }
 
+/// The value of a stream's entry, or what stands for it while the stream has none.
+pub(crate) fn stored_stream(linked: Option<&Linked>, created_at: Timestamp) -> StoredStream {
+    if let Some(linked) = linked.filter(|it| it.entry.version > 0) {
+        return value_of(&linked.entry);
+    }
+    let first = linked.and_then(|it| it.partitions.get(&PartitionId::default()));
+    let history = first.and_then(|it| value_of::<StoredPartition>(&it.entry).restored_history);
+    StoredStream { identity: created_at.as_nanos(), history, ..StoredStream::default() }
+}
+
 impl Stream {
     pub(crate) fn of(state: &ClusterState, agreed: &Arc<AgreedStream>) -> Self {
-        let entry = state.links().streams.get(&agreed.name).map(|it| &it.entry).filter(|it| it.version > 0);
-        let plain = || StoredStream { identity: agreed.created_at.as_nanos(), ..StoredStream::default() };
-        let (version, stored) = entry.map_or_else(|| (0, plain()), |entry| (entry.version, value_of(entry)));
-        Self { agreed: Arc::clone(agreed), version, stored }
+        let linked = state.links().streams.get(&agreed.name);
+        let version = linked.map_or(0, |it| it.entry.version);
+        Self { agreed: Arc::clone(agreed), version, stored: stored_stream(linked, agreed.created_at) }
     }
 
     pub(crate) fn name(&self) -> &str {
         self.agreed.name.as_str()
     }
 
+    pub(crate) fn partition_keys(&self) -> impl Iterator<Item = (StreamId, PartitionId)> {
+        self.agreed.numbered_partitions().map(|(id, _)| (self.agreed.id, id))
+    }
+
     /// Its source in that cluster, as a mirror or as a merge.
     pub(crate) fn sources_in(&self, cluster_id: &str) -> impl Iterator<Item = &StoredSource> {
         self.stored.mirrored.iter().chain(&self.stored.merged).filter(move |it| it.cluster_id == cluster_id)
+    }
+
+    /// The source of a mirror, or the former source of a stream that a failover has made writable.
+    pub(crate) fn counterpart(&self) -> Option<&StoredSource> {
+        self.stored.mirrored.as_ref().or(self.stored.former_source.as_ref())
+    }
+
+    /// The streams in that cluster that its link has to watch for this one.
+    pub(crate) fn watched_in(&self, cluster_id: &str) -> impl Iterator<Item = &StoredSource> {
+        let all = self.counterpart().into_iter().chain(&self.stored.merged).chain(&self.stored.rival);
+        all.filter(move |it| it.cluster_id == cluster_id)
+    }
+
+    /// Whether `--groups` lets the link copy the positions of this group.
+    pub(crate) fn copies_group(&self, group: &str) -> bool {
+        let Some(options) = self.counterpart().and_then(|it| it.options.as_ref()) else { return true };
+        options.groups.is_empty() || options.groups.iter().any(|pattern| matches_name(pattern, group))
     }
 
     fn change(&self) -> ChangeLinked {
@@ -87,7 +119,7 @@ impl PartitionState {
         let times = stored.gap_times.iter().copied().chain(std::iter::repeat(0));
         let gaps =
             partition.gaps.iter().zip(times).map(|(it, time)| Gap { start: it.start.get(), end: it.end.get(), time });
-        Self { version: partition.entry.version, gaps: gaps.collect(), stored }
+        Self { version: partition.entry.version, gaps: gaps.collect(), hidden: partition.hidden.clone(), stored }
     }
 
     fn into_entry(mut self) -> LinkedPartition {
@@ -95,12 +127,19 @@ impl PartitionState {
         LinkedPartition {
             entry: entry_of(self.version, &self.stored),
             gaps: self.gaps.iter().map(gaps::offsets).collect(),
+            hidden: self.hidden,
         }
     }
 
     /// Keeps only the strays that lie in a gap. The others are ordinary messages of this log's own history.
     pub(crate) fn keep_strays_in_gaps(&mut self) {
+        self.keep_hidden_in_gaps();
         self.stored.strays.retain(|it| gaps::covers(&self.gaps, &(Offset::new(it.start)..Offset::new(it.end))));
+    }
+
+    /// Outside of its gaps, a log that goes on must show the same messages as its source and its mirrors.
+    pub(crate) fn keep_hidden_in_gaps(&mut self) {
+        self.hidden.retain(|offsets| gaps::covers(&self.gaps, offsets));
     }
 
     /// Whether the log was compared with the stream's present source. Only then are its strays known.
@@ -158,7 +197,8 @@ impl Links {
     pub(crate) fn linked_streams(&self) -> Vec<Stream> {
         self.local().state(|state| {
             let streams = state.links().streams.keys().filter_map(|name| state.streams().get(name.as_str()));
-            streams.map(|agreed| Stream::of(state, agreed)).collect()
+            // A restored stream can have gaps without being linked.
+            streams.map(|agreed| Stream::of(state, agreed)).filter(|stream| stream.version > 0).collect()
         })
     }
 
@@ -207,7 +247,7 @@ impl Links {
             let cluster = self.link_to(&source.cluster_id).map_or_else(|| source.cluster_id.clone(), |link| link.name);
             format!("{cluster:.64}/{:.255}", source.stream)
         };
-        self.local().set_mirror(settings, stream.mirrored.as_ref().map(named).as_deref());
+        self.local().set_mirror(settings, stream.mirrored.as_ref().map(named).as_deref(), roles::switch_phase(stream));
     }
 
     /// Applies `change` to the present version of a stream, and stores the result if it differs. If another change

@@ -1,68 +1,70 @@
 //! Strays are the messages of a former source that were never copied before a takeover.
+//!
+//! A stray is either listed and readable, or hidden. One change of the metadata takes it from the first to the second,
+//! after its copy is committed. This file has the command `links strays`.
+//!
+//! | module | job |
+//! |---|---|
+//! | `moving` | reads strays, sends them on, and hides them |
+//! | `receiving` | the source's side |
+//! | `remade` | the strays that jobs and queues make again |
+//! | `saved` | the stream `NAME.strays`, in which a reset keeps them |
+//! | `schemas` | the strays of the registry |
 
-use bytes::Bytes;
-use liftbridge_auth::Limit;
-use liftbridge_broker::{
-    Fetch, FetchGoal, Isolation, LinkError, LinkRefusal, StartPosition, record_bytes, record_memory_bytes,
-};
-use liftbridge_commitlog::{Batch, Record};
-use liftbridge_gate::Caller;
-use liftbridge_pool::Claim;
-use liftbridge_proto::v1::{PartitionSpan, ReturnStraysRequest};
-use liftbridge_types::{Header, MESSAGE_ID_HEADER, Message, PartitionId};
+mod moving;
+mod receiving;
+mod remade;
+mod saved;
+mod schemas;
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::ops::Range;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use liftbridge_broker::{CommittedOffsets, LinkError, LinkRefusal};
+use liftbridge_commitlog::{Batch, BatchError};
+use liftbridge_proto::v1::{LinkFact, PartitionSpan};
+use liftbridge_types::internal_streams::SCHEMAS;
+use liftbridge_types::{PartitionId, StreamId};
+use tokio::time::Instant;
+
+use self::moving::Destination;
 use crate::Links;
-use crate::commands::CommandResult;
-use crate::facts::{Outcome, StrayFate};
+use crate::commands::{CommandResult, Selection};
+use crate::concurrently::concurrently;
+use crate::facts::{Outcome, StrayFate, fact};
 use crate::stored::Stream;
 
-/// Returned strays are unpacked and published in parts of about this much memory.
-const PART_BYTES_TARGET: usize = 256 * 1024;
+/// For so long after a failure, more streams are begun. If each waited for a lost source, the report would be too late.
+const TIME_AFTER_FAILURE: Duration = Duration::from_secs(3);
 
-/// About the memory of a message that waits for its commit, besides its record.
-const PUBLISH_BYTES: usize = 256;
+/// A failure names streams up to about so many bytes in each list. It travels in a header.
+const NAMES_BYTES_TARGET: usize = 600;
 
 /// What `links strays` does.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StrayAction {
     List,
     Publish,
+    Discard,
 }
 
-/// The next part of the strays that a caller has sent.
-struct UnpackedStrays {
-    records: Vec<Record>,
-    /// The batches after them.
-    rest: Bytes,
-    _memory: Claim,
+/// What the streams of one command share.
+struct StrayCommand {
+    action: StrayAction,
+    selection: Selection,
+    logs: BTreeMap<(StreamId, PartitionId), CommittedOffsets>,
+    /// The streams whose strays are not published, each with the reason.
+    remade: BTreeMap<String, String>,
+    first_failure: OnceLock<Instant>,
 }
 
-impl UnpackedStrays {
-    /// Unpacks whole batches until the part is large enough. Fails if the caller has no memory for them.
-    fn first_of(mut rest: Bytes, mut memory: Claim) -> Result<Self, LinkError> {
-        let mut records = Vec::new();
-        let mut unpacked_bytes = 0;
-        while !rest.is_empty() && memory.size().max(unpacked_bytes) < PART_BYTES_TARGET {
-            let batch = Batch::parse(&rest).map_err(invalid)?;
-            rest = rest.slice(batch.bytes().len()..);
-            unpacked_bytes += batch.unpacked_bytes();
-            for record in batch.records() {
-                let record = record.map_err(invalid)?;
-                if !memory.try_resize(memory.size() + record_memory_bytes(&record) + PUBLISH_BYTES) {
-                    return Err(LinkError::unavailable(memory.refuse()));
-                }
-                records.push(record);
-            }
-        }
-        Ok(Self { records, rest, _memory: memory })
+impl StrayCommand {
+    fn log_of(&self, stream: &Stream, partition: u32) -> Result<&CommittedOffsets, LinkError> {
+        PartitionId::new(partition).and_then(|id| self.logs.get(&(stream.agreed.id, id))).ok_or_else(unreadable)
     }
-}
-
-/// Some strays of one partition, and the offset after them.
-struct Strays {
-    partition: PartitionId,
-    records: Vec<Record>,
-    next: u64,
 }
 
 impl Links {
@@ -81,161 +83,218 @@ impl Links {
             .because("its strays are not known yet, because it has not reached its new source: see `links status`"))
     }
 
-    /// Lists the strays, or sends them to the present source.
-    pub(crate) async fn strays(&self, stream: &Stream, action: StrayAction) -> CommandResult {
-        let ranges = self.stray_ranges(stream);
-        // An operator who hears that there are none, or that all are published, may delete the stream.
-        if action == StrayAction::Publish || ranges.is_empty() {
-            self.check_strays_known(stream)?;
-        }
-
-        let key_of = |partition| Some((stream.agreed.id, PartitionId::new(partition)?));
-        let partitions = ranges.iter().filter_map(|range| key_of(range.partition)).collect();
-        let logs = self.local().committed(partitions).await;
-        let fate_of_kept = match action {
-            StrayAction::List => StrayFate::Kept,
-            StrayAction::Publish => StrayFate::Published,
-        };
-        let mut facts = Vec::new();
-        for PartitionSpan { partition, start, end } in ranges {
-            let log = key_of(partition).and_then(|key| logs.get(&key));
-            let log = log.ok_or_else(|| LinkError::unavailable("the strays cannot be read now"))?;
-            let first_kept = log.start.get().clamp(start, end);
-            for (offsets, fate) in [(start..first_kept, StrayFate::RemovedByRetention), (first_kept..end, fate_of_kept)]
-            {
-                if !offsets.is_empty() {
-                    facts.push(Outcome::Strays { stream: stream.name(), partition, offsets, fate }.to_fact());
-                }
-            }
-        }
-
-        if action == StrayAction::Publish {
-            self.move_strays(stream, |strays| self.send_strays(stream, strays)).await?;
-        }
-        Ok(facts)
-    }
-
-    /// Copies the strays to `NAME.strays`.
-    pub(crate) async fn save_strays(&self, stream: &Stream) -> Result<(), LinkError> {
-        let save = |Strays { partition, records, .. }| async move {
-            let name = self.ensure_side_stream(stream, "strays").await?;
-            let messages = self.as_messages(&id_prefix(stream, partition), records);
-            self.local().publish(&name, PartitionId::default(), messages).await
-        };
-        self.move_strays(stream, save).await
-    }
-
-    /// Hands the strays to `keep`, and forgets each one that is kept. So a second run goes on where one has stopped.
-    async fn move_strays<F: Future<Output = Result<(), LinkError>>>(
+    /// Removes the messages in gaps from batches for another cluster. That one would not know them for strays, and
+    /// would have them twice once they are published.
+    pub(crate) fn leave_out_strays(
         &self,
         stream: &Stream,
-        keep: impl Fn(Strays) -> F,
-    ) -> Result<(), LinkError> {
-        while let Some(range) = self.stray_ranges(stream).first() {
-            let strays = self.read_strays(stream, range).await?;
-            let partition = strays.partition;
-            let next = strays.next;
-            keep(strays).await?;
-            let saving = self.update_partition_state(stream, partition, |state| {
-                for listed in state.stored.strays.iter_mut().filter(|it| it.end == range.end) {
-                    listed.start = listed.start.max(next);
-                }
-                state.stored.strays.retain(|it| it.start < it.end);
-            });
-            saving.await?;
-        }
-        Ok(())
-    }
-
-    /// Reads the first strays of `range`. A read that gets no further fails, or `move_strays` would repeat it forever.
-    async fn read_strays(&self, stream: &Stream, range: &PartitionSpan) -> Result<Strays, LinkError> {
-        let partition = PartitionId::new(range.partition).ok_or(LinkError::Stale)?;
-        let fetch = Fetch {
-            stream: stream.agreed.name.clone(),
-            stream_id: stream.agreed.id,
-            partition,
-            start: StartPosition::Offset(range.start.cast_signed()),
-            isolation: Isolation::ReadCommitted,
-            goal: FetchGoal::Records,
-        };
-        let mut found = self.local().fetch(fetch).await.map_err(LinkError::unavailable)?;
-        if found.next.get() <= range.start {
-            return Err(LinkError::unavailable("the strays cannot be read now"));
-        }
-        found.records.retain(|record| record.offset.get() < range.end);
-        Ok(Strays { partition, records: found.records, next: found.next.get() })
-    }
-
-    /// Has the present source publish the strays, and returns when they are committed there.
-    async fn send_strays(&self, stream: &Stream, Strays { partition, records, .. }: Strays) -> Result<(), LinkError> {
-        let id_prefix = id_prefix(stream, partition);
-        let Some(source) = &stream.stored.mirrored else {
-            return Err(LinkRefusal::NotAMirror
-                .because("this cluster is its source again, so its readers get the strays as they are"));
-        };
-        let link = self.link_to_source(source)?;
-        let batches = records.iter().map(|it| Ok(Batch::of_record(it, 0).map_err(invalid)?.bytes().clone()));
-        let batches = batches.collect::<Result<Vec<_>, LinkError>>()?.concat().into();
-        let request =
-            ReturnStraysRequest { stream: source.stream.clone(), partition: partition.get(), id_prefix, batches };
-        self.remote(&link).ask(|it| it.return_strays(request)).await?;
-        Ok(())
-    }
-
-    /// Publishes the strays of a former source, with the rights and the quotas of its login.
-    ///
-    /// # Errors
-    /// When they are malformed, or one is not committed.
-    pub async fn return_strays(&self, caller: &Caller, request: ReturnStraysRequest) -> Result<(), LinkError> {
-        let ReturnStraysRequest { stream, partition, id_prefix, batches: mut rest } = request;
-        // The former source may have got more partitions during the cut.
-        let count = self.stream(&stream).and_then(|it| u32::try_from(it.agreed.partitions.len()).ok());
-        let partition = match count.and_then(|count| PartitionId::new(partition.checked_rem(count)?)) {
-            // Strays are stored as the server's own messages, so a caller could otherwise write to internal streams.
-            Some(partition) if !self.broker.is_servers_stream(&stream) => partition,
-            _ => return Err(LinkRefusal::NotWritable.because("the stream takes no strays")),
-        };
-
-        while !rest.is_empty() {
-            let memory = caller.claim();
-            let part =
-                self.broker.compute().run(Some(caller.owner()), || UnpackedStrays::first_of(rest, memory)).await?;
-            let bytes: usize = part.records.iter().map(record_bytes).sum();
-            caller.wait_for_turn(Limit::Produce, bytes as u64, None).await.map_err(LinkError::unavailable)?;
-            let messages = self.as_messages(&id_prefix, part.records);
-            self.local()
-                .publish_for(&stream, partition, messages, |request| {
-                    caller.admit(request).map_err(|error| LinkRefusal::SourceRefused.because(error))
-                })
-                .await?;
-            rest = part.rest;
-        }
-        Ok(())
-    }
-
-    /// A stray without a message id gets its old offset and time as one. So a repeated run does not store it twice.
-    fn as_messages(&self, id_prefix: &str, records: Vec<Record>) -> Vec<Message> {
-        let now = self.local().now();
-        let message = |record: Record| {
-            let time = record.time.as_nanos();
-            let Record { offset, key, value, mut headers, .. } = record.to_store_anew(now)?;
-            if !headers.iter().any(|header| header.name == MESSAGE_ID_HEADER) {
-                headers.push(Header {
-                    name: MESSAGE_ID_HEADER.into(),
-                    value: Bytes::from(format!("{id_prefix:.128}{offset}/{time}")),
-                });
+        partition: PartitionId,
+        batches: &mut [Batch],
+    ) -> Result<(), BatchError> {
+        let gaps = self.local().state(|state| state.links().gaps(stream.name(), partition).to_vec());
+        if !gaps.is_empty() {
+            for batch in batches {
+                *batch = batch.without_ranges(&gaps)?;
             }
-            Some(Message { key, value, headers })
+        }
+        Ok(())
+    }
+
+    /// Lists, publishes or discards the strays of these streams. A failure says which streams are done, and which are
+    /// left.
+    pub(crate) async fn strays_of_all(
+        &self,
+        streams: &[Stream],
+        action: StrayAction,
+        selection: Selection,
+    ) -> CommandResult {
+        let mut streams = Vec::from_iter(streams.iter().filter(|it| it.version > 0 || self.saved_for(it).is_some()));
+        let mut facts = Vec::new();
+        let mut remade = BTreeMap::new();
+        match action {
+            StrayAction::List => {}
+            StrayAction::Discard => self.local().check_failover_level()?,
+            StrayAction::Publish => {
+                if selection == Selection::Pattern && streams.iter().any(|it| !self.stray_ranges(it).is_empty()) {
+                    remade = self.remade_streams().await?;
+                }
+                facts = self.publish_schemas_for(&streams, selection).await?;
+                streams.retain(|stream| stream.name() != SCHEMAS.name);
+            }
+        }
+
+        let logs = self.local().committed(self.partitions_with_strays(&streams)).await;
+        let command = StrayCommand { action, selection, logs, remade, first_failure: OnceLock::new() };
+        let results = concurrently(streams.iter().map(|stream| self.strays_unless_too_late(stream, &command))).await;
+
+        let mut failure = None;
+        let mut failed = BTreeSet::new();
+        for (stream, result) in streams.iter().zip(results) {
+            match result {
+                Ok(of_stream) => facts.extend(of_stream),
+                Err(error) => {
+                    failed.insert(stream.name());
+                    failure.get_or_insert(error.about_stream(stream.name()));
+                }
+            }
+        }
+        match failure {
+            None => Ok(facts),
+            Some(error) if action == StrayAction::List => Err(error),
+            Some(error) => Err(with_progress(error, &facts, failed)),
+        }
+    }
+
+    fn partitions_with_strays(&self, streams: &[&Stream]) -> BTreeSet<(StreamId, PartitionId)> {
+        let mut partitions = BTreeSet::new();
+        for stream in streams {
+            for range in self.stray_ranges(stream) {
+                partitions.extend(PartitionId::new(range.partition).map(|id| (stream.agreed.id, id)));
+            }
+            if self.saved_for(stream).is_some() {
+                partitions.insert((stream.agreed.id, PartitionId::default()));
+            }
+        }
+        partitions
+    }
+
+    async fn strays_unless_too_late(&self, stream: &Stream, command: &StrayCommand) -> CommandResult {
+        let is_too_late = command.first_failure.get().is_some_and(|at| at.elapsed() > TIME_AFTER_FAILURE);
+        if is_too_late && !self.stray_ranges(stream).is_empty() {
+            return Err(LinkError::unavailable("another stream has failed"));
+        }
+        let result = match self.saved_for(stream) {
+            Some(original) if self.stray_ranges(stream).is_empty() => {
+                self.saved_strays(stream, &original, command).await
+            }
+            _ => self.strays(stream, command).await,
         };
-        records.into_iter().filter_map(message).collect()
+        if result.is_err() {
+            command.first_failure.get_or_init(Instant::now);
+        }
+        result
+    }
+
+    async fn strays(&self, stream: &Stream, command: &StrayCommand) -> CommandResult {
+        let name = stream.name();
+        let ranges = self.stray_ranges(stream);
+        // An operator who hears that there are none, or that all are published, may delete the stream.
+        if command.action != StrayAction::List || ranges.is_empty() {
+            self.check_strays_known(stream)?;
+        }
+        if ranges.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let count = ranges.iter().map(|range| range.end - range.start).sum();
+        if let Some(reason) = command.remade.get(name) {
+            return Ok(vec![left(name, count, reason)]);
+        }
+        let is_compacted = self.local().effective_settings(&stream.agreed.overrides).compact_enabled;
+        match command.action {
+            StrayAction::List => listed(stream, &ranges, command, StrayFate::Kept),
+            StrayAction::Discard if name == SCHEMAS.name && command.selection == Selection::Pattern => {
+                Ok(vec![left(name, count, "messages may need these schemas")])
+            }
+            StrayAction::Discard => {
+                let facts = listed(stream, &ranges, command, StrayFate::Discarded)?;
+                for range in &ranges {
+                    self.hide_strays(stream, range, range.end).await?;
+                }
+                Ok(facts)
+            }
+            StrayAction::Publish if is_compacted && command.selection == Selection::Pattern => {
+                Ok(vec![left(name, count, "the stream is compacted, and they may replace newer values of their keys")])
+            }
+            StrayAction::Publish => self.publish_strays(stream).await,
+        }
+    }
+
+    async fn publish_strays(&self, stream: &Stream) -> CommandResult {
+        let name = stream.name();
+        let mut warning = None;
+        if let Err(too_old) = self.local().check_failover_level() {
+            // The source's own readers have them already, so waiting for the upgrade loses nothing.
+            if stream.stored.mirrored.is_none() {
+                return Err(too_old);
+            }
+            let text =
+                format!("{name}  still shows them at their old offsets too, because the upgrade is not finalized");
+            warning = Some(LinkFact { stream: name.to_owned(), ..fact("strays-not-hidden", text) });
+        }
+        let mut facts = self.move_strays(stream, Destination::Source).await?;
+        facts.extend(warning);
+        Ok(facts)
     }
 }
 
-/// It is the same in all clusters, because several may have the same strays.
-fn id_prefix(stream: &Stream, partition: PartitionId) -> String {
-    format!("{}/{partition}/", stream.stored.identity)
+/// `fate` is that of the strays which retention has left.
+fn listed(stream: &Stream, ranges: &[PartitionSpan], command: &StrayCommand, fate: StrayFate) -> CommandResult {
+    let mut facts = Vec::new();
+    for &PartitionSpan { partition, start, end } in ranges {
+        let first_kept = command.log_of(stream, partition)?.start.get().clamp(start, end);
+        add_fate(&mut facts, stream, partition, start..first_kept, StrayFate::RemovedByRetention);
+        add_fate(&mut facts, stream, partition, first_kept..end, fate);
+    }
+    Ok(facts)
 }
 
-fn invalid(error: impl std::fmt::Display) -> LinkError {
+/// Adds what has become of some offsets to the facts of their stream. It extends the last fact if that says the same.
+fn add_fate(facts: &mut Vec<LinkFact>, stream: &Stream, partition: u32, offsets: Range<u64>, fate: StrayFate) {
+    if offsets.is_empty() {
+        return;
+    }
+    let fact_of = |offsets| Outcome::Strays { stream: stream.name(), partition, offsets, fate }.to_fact();
+    if let Some(last) = facts.last_mut()
+        && let Some(first) = last.first_offset.filter(|first| *first < offsets.start)
+        && *last == fact_of(first..offsets.start)
+    {
+        *last = fact_of(first..offsets.end);
+    } else {
+        facts.push(fact_of(offsets));
+    }
+}
+
+/// Says that a command leaves the strays of a stream alone, and what the operator can do.
+fn left(stream: &str, count: u64, reason: impl Display) -> LinkFact {
+    let text = format!(
+        "{stream}  {count} strays are left, because {reason}. Decide with `links strays {stream} --publish` or `--discard`"
+    );
+    LinkFact { stream: stream.to_owned(), count: Some(count), ..fact("strays-left", text) }
+}
+
+/// Adds to a failure what the command has done. The next run cannot tell of the strays that were lost.
+fn with_progress<'a>(error: LinkError, facts: &'a [LinkFact], mut left: BTreeSet<&'a str>) -> LinkError {
+    let streams_with = |kinds: &[&str]| {
+        BTreeSet::from_iter(facts.iter().filter(|it| kinds.contains(&it.kind.as_str())).map(|it| it.stream.as_str()))
+    };
+    left.extend(streams_with(&["strays-left"]));
+    let done = streams_with(&["strays-published", "strays-discarded"]);
+    let mut progress = format!("Done: {}. Left, wholly or in part: {}", names(&done), names(&left));
+    let lossy = streams_with(&["strays-removed", "strays-damaged"]);
+    if !lossy.is_empty() {
+        progress = format!("{progress}. Retention or damage has taken strays of: {}", names(&lossy));
+    }
+    error.followed_by(format_args!("{progress}. `links strays` lists the rest: repeat the command to go on"))
+}
+
+fn names(streams: &BTreeSet<&str>) -> String {
+    let mut shown = Vec::new();
+    let mut bytes = 0;
+    for name in streams {
+        if bytes > NAMES_BYTES_TARGET {
+            return format!("{} and {} more", shown.join(", "), streams.len() - shown.len());
+        }
+        bytes += name.len() + ", ".len();
+        shown.push(*name);
+    }
+    if shown.is_empty() { "no stream".to_owned() } else { shown.join(", ") }
+}
+
+fn unreadable() -> LinkError {
+    LinkError::unavailable("the strays cannot be read now")
+}
+
+fn invalid(error: impl Display) -> LinkError {
     LinkRefusal::Invalid.because(error)
 }

@@ -50,6 +50,7 @@ type Controllers = HashMap<String, Task<u64>>;
 impl Links {
     /// Copies until it is dropped, or the broker stops.
     pub async fn run(self: Arc<Self>) {
+        let _checks = AbortOnDropHandle::new(tokio::spawn(Box::pin(Arc::clone(&self).watch_readiness())));
         let mut fetchers = Fetchers::new();
         let mut controllers = Controllers::new();
         let mut seen = None;

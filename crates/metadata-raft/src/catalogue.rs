@@ -8,7 +8,7 @@ use liftbridge_types::{ArchivePointer, BrokerIncarnation, ObjectId, PartitionId,
 use crate::cluster_state::ClusterState;
 use crate::command::CreateStream;
 use crate::log_index::LogIndex;
-use crate::state::{ArchiveLocation, Partition, Queue, Stream};
+use crate::state::{ArchiveLocation, Linked, Partition, Queue, Stream};
 
 /// The streams and rights of a cluster at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,6 +44,8 @@ pub struct CataloguedStream {
     pub pointers: Vec<ArchivePointer>,
     /// The partitions that refuse publishes.
     pub readonly: Vec<PartitionId>,
+    /// What links know of it, such as the gaps of takeovers.
+    pub linked: Option<Linked>,
 }
 
 /// The present process of one broker.
@@ -101,7 +103,11 @@ impl ClusterState {
             cluster_id: self.cluster_id.clone(),
             index,
             time,
-            streams: self.streams.iter().map(|stream| catalogued(stream)).collect(),
+            streams: self
+                .streams
+                .iter()
+                .map(|stream| catalogued(stream, self.links.streams.get(&stream.name)))
+                .collect(),
             locations: self.archive.locations.values().cloned().collect(),
             writers: writers.collect(),
             access: AccessState { token_keys: Arc::default(), decoy_key: None, ..(*self.access).clone() },
@@ -126,7 +132,7 @@ impl Stream {
     }
 }
 
-fn catalogued(stream: &Stream) -> CataloguedStream {
+fn catalogued(stream: &Stream, linked: Option<&Linked>) -> CataloguedStream {
     let pointer = |partition: &Partition| match partition.archive.source.clone().or_else(|| partition.archived()) {
         Some(pointer) => Arc::unwrap_or_clone(pointer),
         None => ArchivePointer::empty_at(partition.trimmed_to),
@@ -136,5 +142,6 @@ fn catalogued(stream: &Stream) -> CataloguedStream {
         definition: stream.definition(),
         pointers: stream.partitions.iter().map(pointer).collect(),
         readonly: stream.numbered_partitions().filter(|(_, it)| it.readonly).map(|(id, _)| id).collect(),
+        linked: linked.cloned(),
     }
 }

@@ -60,6 +60,8 @@ pub enum ClusterEvent {
     PartitionTrimmed(ReassignedPartitions),
     /// Partitions have other pointers to the archive.
     PartitionsArchived(ReassignedPartitions),
+    /// Partitions hide other offsets from their readers than before.
+    OffsetsHidden(ChangedPartitions),
     /// A server joined the raft group, or its vote or its address changed.
     NodeChanged {
         /// Its raft id.

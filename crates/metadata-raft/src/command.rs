@@ -31,7 +31,7 @@ pub use archive::{
 };
 pub use groups::{GROUP_SIZE_MAX, JoinGroup, LeaveGroup, ReportCoordinator};
 pub use kafka::{AddPartitions, AdvertiseKafka, KAFKA_LEVEL};
-pub use links::{ChangeLinked, LINKS_LEVEL, LinkCommand};
+pub use links::{ChangeLinked, FAILOVER_LEVEL, LINKS_LEVEL, LinkCommand};
 pub use operations::{FinalizeUpgrade, OPERATIONS_LEVEL, SetMaintenance};
 pub use producers::{ChosenNames, OpenProducer, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL, ReleaseProducerNames};
 pub use repairs::{MarkInternal, REPAIRS_LEVEL, ReportLoss};
@@ -162,7 +162,7 @@ impl Command {
             Self::SetFeatureLevel(_) | Self::FinalizeUpgrade(_) => 1,
             Self::ReportLoss(_) | Self::MarkInternal(_) => REPAIRS_LEVEL,
             Self::PutQueue(queue) if queue.assigned_owner.is_some() => QUEUE_OWNERS_LEVEL,
-            Self::Link(_) => LINKS_LEVEL,
+            Self::Link(command) => command.feature_level(),
             Self::PutQueue(queue) if queue.texts().contains_key("origin") => LINKS_LEVEL,
             Self::PutQueue(_) | Self::RemoveQueue(_) => QUEUES_LEVEL,
             Self::CreateStream(create) => settings_level(&create.overrides, &[]),

@@ -83,12 +83,12 @@ pub use command::{
     ACCESS_LEVEL, ARCHIVE_ITEMS_MAX, ARCHIVE_LEVEL, AddPartitions, AdvertiseKafka, AlterStream, AnnounceUploader,
     ArchiveCommand, ArchivedPartition, AssignReplicas, AttachArchive, BrokerLife, CONSUMER_GROUPS_LEVEL, ChangeInSync,
     ChangeLinked, ChosenNames, Command, CommitArchive, CreateStream, DELAYS_LEVEL, DeleteStream, DrainBroker,
-    ElectUnclean, FinalizeUpgrade, GROUP_SIZE_MAX, GiveWay, JoinGroup, KAFKA_LEVEL, LINKS_LEVEL, LOST_PARTITIONS_MAX,
-    LeaveGroup, LinkCommand, MarkInternal, Member, MoveLeader, OPERATIONS_LEVEL, OWNERS_LEVEL, OpenProducer,
-    PARTITIONS_PER_STREAM_MAX, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL, PartitionName, PauseStream, PreferLeader,
-    QUEUE_OWNERS_LEVEL, QUEUES_LEVEL, QUEUES_MAX, REPAIRS_LEVEL, RegisterBroker, ReleaseProducerNames, RemoveBroker,
-    ReplicaCount, ReportCoordinator, ReportLoss, ResumeStream, SCHEMAS_LEVEL, SetMaintenance, SetReadonly,
-    SetReplicaCount, TRANSACTIONS_LEVEL, TrimPartition,
+    ElectUnclean, FAILOVER_LEVEL, FinalizeUpgrade, GROUP_SIZE_MAX, GiveWay, JoinGroup, KAFKA_LEVEL, LINKS_LEVEL,
+    LOST_PARTITIONS_MAX, LeaveGroup, LinkCommand, MarkInternal, Member, MoveLeader, OPERATIONS_LEVEL, OWNERS_LEVEL,
+    OpenProducer, PARTITIONS_PER_STREAM_MAX, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL, PartitionName, PauseStream,
+    PreferLeader, QUEUE_OWNERS_LEVEL, QUEUES_LEVEL, QUEUES_MAX, REPAIRS_LEVEL, RegisterBroker, ReleaseProducerNames,
+    RemoveBroker, ReplicaCount, ReportCoordinator, ReportLoss, ResumeStream, SCHEMAS_LEVEL, SetMaintenance,
+    SetReadonly, SetReplicaCount, TRANSACTIONS_LEVEL, TrimPartition,
 };
 pub use encryption_at_rest::{EncryptionAtRest, RewrapMetadataError, metadata_keys_in_use};
 pub use framed_file::FramedReadError;

@@ -120,5 +120,5 @@ pub use turn::PeerEvent;
 pub use write::{
     Admission, AdmissionPermit, BatchOrder, BatchRefusal, CheckedBatch, DelayRules, IfBadDelay, KafkaRefusal,
     MergeTerms, PublishBatch, PublishOutcome, PublishReply, QueuedOutcome, Refusals, RefusedMessage, ReplyQueue,
-    StreamPolicy, Writer, cost_bytes, topic_config,
+    StreamPolicy, SwitchPhase, Writer, cost_bytes, topic_config,
 };

@@ -24,8 +24,8 @@ pub(crate) use commit_times::CommitTimes;
 pub(crate) use pending_replies::PendingReplies;
 pub(crate) use perform::{Buffers, Cycle};
 pub use policy::{
-    BatchRefusal, CheckedBatch, DelayRules, IfBadDelay, KafkaRefusal, MergeTerms, RefusedMessage, StreamPolicy, Writer,
-    topic_config,
+    BatchRefusal, CheckedBatch, DelayRules, IfBadDelay, KafkaRefusal, MergeTerms, RefusedMessage, StreamPolicy,
+    SwitchPhase, Writer, topic_config,
 };
 pub(crate) use proposal::{Proposal, Terms};
 pub use publish_batch::{BatchOrder, PublishBatch};

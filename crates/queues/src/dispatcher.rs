@@ -91,6 +91,8 @@ pub struct Dispatcher {
     format: StateFormat,
     /// The streams whose errors are kept only in memory.
     confidential: BTreeSet<StreamId>,
+    /// See [`Self::set_held_streams`].
+    held_streams: BTreeSet<StreamId>,
     writes: Writes,
     /// How many more bytes it may take.
     free_bytes: u64,
@@ -139,6 +141,7 @@ impl Dispatcher {
             suspects: SuspectPacing::default(),
             format: StateFormat::Level13,
             confidential: BTreeSet::new(),
+            held_streams: BTreeSet::new(),
             writes: Writes::default(),
             free_bytes: u64::MAX,
         }
@@ -164,6 +167,14 @@ impl Dispatcher {
     /// of their messages are not written to the store.
     pub fn set_confidential_streams(&mut self, streams: BTreeSet<StreamId>) {
         self.confidential = streams;
+    }
+
+    /// Names the streams whose work another cluster does. Their messages are neither delivered nor copied as dead
+    /// letters, but verdicts still count. Returns the streams that are no longer held.
+    pub fn set_held_streams(&mut self, streams: BTreeSet<StreamId>) -> BTreeSet<StreamId> {
+        let released = &self.held_streams - &streams;
+        self.held_streams = streams;
+        released
     }
 
     /// Tells how many more bytes it may take. Without any, it delivers no new message.

@@ -31,6 +31,8 @@ pub struct Progress {
     pub blocked: u64,
     /// The first of them.
     pub first_blocked: Option<Offset>,
+    /// Whether its leader has verdicts, or other changes, that the store has not committed yet.
+    pub has_unsaved_changes: bool,
     /// Why messages are not delivered or not copied.
     pub trouble: Option<String>,
 }
@@ -50,6 +52,7 @@ impl Progress {
             due_since: None,
             blocked: 0,
             first_blocked: None,
+            has_unsaved_changes: false,
             trouble: None,
         }
     }

@@ -56,7 +56,7 @@ pub use lookup::{LookupAnswer, ResolvedSchema, SchemaLookup, ValidateError};
 pub use mismatch::{InvalidSchema, Mismatch};
 pub use registry::{
     Change, Code, Config, Decision, Deleted, Entry, Imported, Level, Mode, Outcome, Record, Registration, Registry,
-    RegistryError, Stored, View,
+    RegistryError, Stored, StrayVersion, View,
 };
 pub use row::RowRules;
 pub use schema::Schema;

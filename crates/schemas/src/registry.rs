@@ -8,6 +8,7 @@ mod record;
 mod registering;
 mod restoring;
 mod settings;
+mod strays;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -23,6 +24,7 @@ pub use self::record::Record;
 use self::record::RecordContent;
 pub use self::registering::{Imported, Registration};
 pub use self::settings::{Config, Level, Mode};
+pub use self::strays::StrayVersion;
 pub use self::view::View;
 
 /// A hash of a definition.
@@ -132,6 +134,8 @@ pub enum Change {
     Restore(Arc<Registry>),
     /// Skips the ids that the source of a mirrored registry may have given out last.
     SkipIds,
+    /// Adds a version that only the former source of this registry has.
+    AddStray(Box<StrayVersion>),
 }
 
 /// What a change has done.
@@ -245,6 +249,7 @@ impl Registry {
             }
             Change::Restore(old) => self.restore(old),
             Change::SkipIds => Ok(self.skip_ids()),
+            Change::AddStray(stray) => self.add_stray(stray),
         }?;
 
         // A lost record may have given out an id. Going on could give that id to a second schema.
@@ -281,6 +286,7 @@ impl Change {
     pub fn subject(&self) -> Option<&str> {
         match self {
             Self::Register(registration) => Some(&registration.subject),
+            Self::AddStray(stray) => Some(&stray.registration().subject),
             Self::Delete { subject, .. } => Some(subject),
             Self::Configure { subject, .. } | Self::SetMode { subject, .. } => subject.as_deref(),
             Self::Restore(_) | Self::SkipIds => None,

@@ -39,8 +39,13 @@ impl Contents {
     pub(crate) fn add_pointer(&mut self, job: &Job<'_>, pointer: &ArchivePointer) {
         let (id, number, definition) =
             (job.partition.stream_id, job.partition.partition.get() as usize, &job.definition);
-        let new =
-            || CataloguedStream { id, definition: definition.clone(), pointers: Vec::new(), readonly: Vec::new() };
+        let new = || CataloguedStream {
+            id,
+            definition: definition.clone(),
+            pointers: Vec::new(),
+            readonly: Vec::new(),
+            linked: None,
+        };
         let stream = self.streams.entry(id).or_insert_with(new);
         // The stream may have got more partitions during the round.
         stream.definition.partitions = stream.definition.partitions.max(definition.partitions);
@@ -139,8 +144,10 @@ impl Newest {
         for (id, (_, definition)) in self.definitions {
             let take = |number| self.pointers.remove(&(id, number)).map(|(_, pointer)| pointer).unwrap_or_default();
             let pointers = (0..definition.partitions as usize).map(take).collect();
-            by_name
-                .insert(definition.name.clone(), CataloguedStream { id, definition, pointers, readonly: Vec::new() });
+            by_name.insert(
+                definition.name.clone(),
+                CataloguedStream { id, definition, pointers, readonly: Vec::new(), linked: None },
+            );
         }
         let (streams, locations) = (by_name.into_values().collect(), self.locations.into_values().collect());
         Some(Catalogue { cluster_id: folder.location().cluster_id, time, streams, locations, ..Catalogue::default() })

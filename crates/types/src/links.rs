@@ -67,8 +67,12 @@ pub struct LinkedStream {
     pub since: Timestamp,
     /// Its cause and its remedy.
     pub detail: String,
-    /// The offsets that the source had more at the last contact.
+    /// The messages that the source had more at the last contact, also behind an open transaction.
     pub lag_messages: u64,
+    /// Whether more may be missing. Then a `lag_messages` of 0 means that the number is unknown.
+    pub is_lag_partial: bool,
+    /// With that: the oldest contact from which a part of the number is.
+    pub lag_as_of: Option<Timestamp>,
     /// The age of the oldest of them, or the time since the last contact.
     pub lag: Duration,
     /// The worst lag of the last one or two days.

@@ -5882,6 +5882,9 @@ pub struct CataloguedStream {
     pub pointers: ::prost::alloc::vec::Vec<ArchivePointer>,
     #[prost(uint32, repeated, tag = "4")]
     pub readonly: ::prost::alloc::vec::Vec<u32>,
+    /// What links know of it, such as the gaps of takeovers. Earlier releases pass over it.
+    #[prost(message, optional, tag = "5")]
+    pub linked: ::core::option::Option<LinkedStreamState>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CataloguedWriter {
@@ -5974,6 +5977,9 @@ pub struct LinkEntryState {
     pub partition: u32,
     #[prost(uint64, repeated, tag = "5")]
     pub gaps: ::prost::alloc::vec::Vec<u64>,
+    /// The offsets whose messages readers do not get, as such pairs. From level 18 on.
+    #[prost(uint64, repeated, tag = "6")]
+    pub hidden: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LinkedStreamState {
@@ -5988,6 +5994,9 @@ pub struct CreateLinkedCommand {
     pub stream: ::core::option::Option<CreateStreamCommand>,
     #[prost(bytes = "bytes", tag = "2")]
     pub value: ::prost::bytes::Bytes,
+    /// If set, the stream takes the place of the one of its name, whose entry must have this version. From level 18 on.
+    #[prost(uint64, optional, tag = "3")]
+    pub replaced_version: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangeLinkedCommand {
@@ -10712,6 +10721,9 @@ pub struct ForwardedSetCursor {
     /// Set if a link stores the position: whether it replaces one that was committed in this cluster.
     #[prost(bool, optional, tag = "4")]
     pub copy_replaces_own: ::core::option::Option<bool>,
+    /// The outputs of a position that a link stores, as in the header `outputs` of its record. Absent: none.
+    #[prost(bytes = "bytes", optional, tag = "5")]
+    pub copy_outputs: ::core::option::Option<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetCursorAnswer {
@@ -11190,6 +11202,8 @@ pub struct KafkaOffsetChanges {
     /// See `ForwardedSetCursor`.
     #[prost(bool, optional, tag = "5")]
     pub copy_replaces_own: ::core::option::Option<bool>,
+    #[prost(bytes = "bytes", optional, tag = "6")]
+    pub copy_outputs: ::core::option::Option<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KafkaOffsetChange {
@@ -11497,6 +11511,9 @@ pub struct WriteMarkersRequest {
     pub marker: ::core::option::Option<TransactionMarker>,
     #[prost(message, repeated, tag = "2")]
     pub participants: ::prost::alloc::vec::Vec<TransactionParticipant>,
+    /// The streams of all participants of the transaction. An earlier release sends none.
+    #[prost(uint64, repeated, tag = "3")]
+    pub stream_ids: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WriteMarkersAnswer {
@@ -11580,6 +11597,8 @@ pub struct QueueProgress {
     pub blocked: u64,
     #[prost(uint64, optional, tag = "12")]
     pub first_blocked: ::core::option::Option<u64>,
+    #[prost(bool, tag = "13")]
+    pub has_unsaved_changes: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueTakeRequest {
@@ -18041,12 +18060,12 @@ pub struct ChangeLinkRequest {
     /// The name of a link. For the changes from `takeover` on, a pattern of streams.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Only say what would happen. For `takeover` and `reset`.
+    /// Only say what would happen. For `takeover`, `failover` and `reset`.
     #[prost(bool, tag = "2")]
     pub is_trial: bool,
     #[prost(
         oneof = "change_link_request::Change",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 13, 15, 16"
     )]
     pub change: ::core::option::Option<change_link_request::Change>,
 }
@@ -18076,6 +18095,41 @@ pub mod change_link_request {
         /// Whether the strays are published, or only listed.
         #[prost(bool, tag = "12")]
         Strays(bool),
+        /// Hides the strays without publishing them.
+        #[prost(bool, tag = "14")]
+        DiscardStrays(bool),
+        /// A switch or a takeover with options. Older servers refuse it, so they cannot overlook one.
+        #[prost(message, tag = "13")]
+        Failover(super::FailoverTerms),
+        /// `mirror` and `merge` with an option from `excluded` on. Older servers refuse them, so they cannot overlook one.
+        #[prost(message, tag = "15")]
+        ExtendedMirror(super::LinkPattern),
+        #[prost(message, tag = "16")]
+        ExtendedMerge(super::LinkPattern),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FailoverTerms {
+    /// Only the mirrors of this link. Empty = those of all links.
+    #[prost(string, tag = "3")]
+    pub link: ::prost::alloc::string::String,
+    /// Takes no other streams along, and stops no queues in the former source.
+    #[prost(bool, tag = "4")]
+    pub only_named: bool,
+    /// A switch goes on although it leaves a stream or a position behind. It still loses no message.
+    #[prost(bool, tag = "5")]
+    pub is_forced: bool,
+    #[prost(oneof = "failover_terms::Kind", tags = "1, 2")]
+    pub kind: ::core::option::Option<failover_terms::Kind>,
+}
+/// Nested message and enum types in `FailoverTerms`.
+pub mod failover_terms {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(message, tag = "1")]
+        Takeover(super::TakeoverTerms),
+        #[prost(uint64, tag = "2")]
+        SwitchWithinMs(u64),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -18182,6 +18236,18 @@ pub struct LinkPattern {
     /// When the pattern was added. The server sets it.
     #[prost(int64, tag = "10")]
     pub since: i64,
+    /// Patterns of names in the source that this one leaves out.
+    #[prost(string, repeated, tag = "11")]
+    pub excluded: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether a mirror removes the messages that a client has deleted in the source.
+    #[prost(bool, tag = "12")]
+    pub follows_deletes: bool,
+    /// The partitions that exist now are copied from this time on, by the source's clock. Absent = from their start.
+    #[prost(int64, optional, tag = "13")]
+    pub start_time: ::core::option::Option<i64>,
+    /// Only in a request. The server sets `start_time` to the source's present time.
+    #[prost(bool, tag = "14")]
+    pub starts_at_end: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LinkStatusRequest {}
@@ -18229,6 +18295,18 @@ pub struct LinkedStreamStatus {
     /// For programs: the notes, and why partitions need an operator.
     #[prost(message, repeated, tag = "17")]
     pub facts: ::prost::alloc::vec::Vec<LinkFact>,
+    /// Whether more than `lag_messages` may be missing. Then 0 means that the number is unknown.
+    #[prost(bool, tag = "18")]
+    pub is_lag_partial: bool,
+    /// With that: the oldest contact from which a part of the number is.
+    #[prost(int64, optional, tag = "19")]
+    pub lag_as_of: ::core::option::Option<i64>,
+    /// Those of `lag_messages` that are in or behind an open transaction of the source.
+    #[prost(uint64, tag = "20")]
+    pub held_back_messages: u64,
+    /// The partitions for which a server has reported. Older servers count none.
+    #[prost(uint64, tag = "21")]
+    pub counted_partitions: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LinkRulesRequest {
@@ -18242,6 +18320,51 @@ pub struct LinkRulesResponse {
     pub rules: ::prost::alloc::vec::Vec<Policy>,
     #[prost(message, repeated, tag = "2")]
     pub roles: ::prost::alloc::vec::Vec<Role>,
+    /// The users that have a password there, and may use the linked streams.
+    #[prost(string, repeated, tag = "3")]
+    pub users: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those that can apply to their clients.
+    #[prost(message, repeated, tag = "4")]
+    pub quotas: ::prost::alloc::vec::Vec<Quota>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckLinksRequest {
+    /// Empty = all links.
+    #[prost(string, tag = "1")]
+    pub link: ::prost::alloc::string::String,
+    /// A link with more lag is not ready. Absent = 30 seconds.
+    #[prost(uint64, optional, tag = "2")]
+    pub max_lag_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckLinksResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub links: ::prost::alloc::vec::Vec<CheckedLink>,
+    /// Whether a link copies streams, and all that do are ready for both kinds of failover.
+    #[prost(bool, tag = "2")]
+    pub is_ready: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckedLink {
+    #[prost(string, tag = "1")]
+    pub link: ::prost::alloc::string::String,
+    /// The worst of its findings.
+    #[prost(enumeration = "LinkReadiness", tag = "2")]
+    pub switch: i32,
+    #[prost(enumeration = "LinkReadiness", tag = "3")]
+    pub takeover: i32,
+    #[prost(message, repeated, tag = "4")]
+    pub findings: ::prost::alloc::vec::Vec<LinkFinding>,
+}
+/// Something that is missing, and what it means for each kind of failover. With both ready, it is a warning.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LinkFinding {
+    #[prost(message, optional, tag = "1")]
+    pub fact: ::core::option::Option<LinkFact>,
+    #[prost(enumeration = "LinkReadiness", tag = "2")]
+    pub switch: i32,
+    #[prost(enumeration = "LinkReadiness", tag = "3")]
+    pub takeover: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeSourceRequest {
@@ -18250,6 +18373,15 @@ pub struct DescribeSourceRequest {
     /// The version of the last answer to the same request, or 0.
     #[prost(uint64, tag = "2")]
     pub known_version: u64,
+    /// The caller's cluster, if it wants to know `lacks_link_to_caller`.
+    #[prost(string, tag = "3")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// Asks for `uses_schemas`.
+    #[prost(bool, tag = "4")]
+    pub asks_about_schemas: bool,
+    /// Asks for the `ends` of each stream.
+    #[prost(bool, tag = "5")]
+    pub with_ends: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SourceDescription {
@@ -18264,6 +18396,14 @@ pub struct SourceDescription {
     /// Those that the caller may read.
     #[prost(message, repeated, tag = "4")]
     pub streams: ::prost::alloc::vec::Vec<SourceStream>,
+    #[prost(bool, tag = "5")]
+    pub lacks_link_to_caller: bool,
+    /// Whether a stream that fits the request has a schema check, or a subject in its own registry. Older servers do not say.
+    #[prost(bool, optional, tag = "6")]
+    pub uses_schemas: ::core::option::Option<bool>,
+    /// Its clock. Absent below feature level 18, where it may also leave out `lineage` and `deleted_before`.
+    #[prost(int64, optional, tag = "7")]
+    pub time: ::core::option::Option<i64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SourceStream {
@@ -18296,6 +18436,54 @@ pub struct SourceStream {
     /// The cluster that its takeover still has to demote.
     #[prost(string, tag = "12")]
     pub rival_cluster: ::prost::alloc::string::String,
+    /// Whether the caller lacks the right to demote it.
+    #[prost(bool, tag = "13")]
+    pub refuses_demotion: bool,
+    /// The streams for the dead letters and retries of the queues that read it. The description includes those streams.
+    #[prost(string, repeated, tag = "14")]
+    pub queue_targets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// See `StoredStream`.
+    #[prost(message, repeated, tag = "16")]
+    pub lineage: ::prost::alloc::vec::Vec<ClusterStream>,
+    /// From feature level 18 on, if it has ever had a merge.
+    #[prost(message, optional, tag = "17")]
+    pub history: ::core::option::Option<MergeHistory>,
+    #[prost(message, repeated, tag = "18")]
+    pub merges: ::prost::alloc::vec::Vec<SourceMerge>,
+    /// By partition. One whose leader does not answer is left out. Older servers send none.
+    #[prost(map = "uint32, message", tag = "19")]
+    pub ends: ::std::collections::HashMap<u32, SourceEnds>,
+    /// Missing if the source is too old to say.
+    #[prost(message, optional, tag = "20")]
+    pub first_stream: ::core::option::Option<FirstStream>,
+    /// See `StoredStream`.
+    #[prost(string, repeated, tag = "15")]
+    pub moved_queues: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// How far one partition of a source reaches.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SourceEnds {
+    #[prost(uint64, tag = "1")]
+    pub start: u64,
+    /// Where the oldest open transaction begins, or else the high watermark.
+    #[prost(uint64, tag = "2")]
+    pub decided_end: u64,
+    /// The end of the newest message that is not aborted, even if an open transaction holds it back.
+    #[prost(uint64, tag = "3")]
+    pub message_end: u64,
+    #[prost(uint64, tag = "4")]
+    pub high_watermark: u64,
+    /// A piece may leave out the gaps that the caller has passed.
+    #[prost(message, repeated, tag = "5")]
+    pub gaps: ::prost::alloc::vec::Vec<Gap>,
+}
+/// A stream of which a link has created a copy.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterStream {
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub stream: ::prost::alloc::string::String,
 }
 /// The offsets from `start` to just before `end`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -18351,6 +18539,21 @@ pub struct CopyWant {
     /// The gaps that begin before `next`, from a mirror that knows them.
     #[prost(message, optional, tag = "11")]
     pub gaps: ::core::option::Option<Gaps>,
+    /// Asks for `deleted_before`, and for a piece whenever that moves.
+    #[prost(bool, tag = "12")]
+    pub follows_deletes: bool,
+    /// Whether `identity` is the stream's origin, see `MergeHistory`.
+    #[prost(bool, tag = "13")]
+    pub is_by_origin: bool,
+    /// The merged batches that a merge wants all the same, ascending by id.
+    #[prost(message, repeated, tag = "14")]
+    pub recovered: ::prost::alloc::vec::Vec<RecoveredProducer>,
+    /// If set, a merge wants the batches that were not merged only within these offsets.
+    #[prost(message, optional, tag = "15")]
+    pub published: ::core::option::Option<PartitionSpan>,
+    /// For a switch: asks for a piece as soon as the end is final. A server that sends no `ends` does not know this.
+    #[prost(bool, tag = "16")]
+    pub awaits_final_end: bool,
 }
 /// The offsets that a takeover has skipped. Two logs of one stream are the same up to the first gap that only one has.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -18409,6 +18612,15 @@ pub struct CopyPiece {
     /// In the first piece, and in one that reaches a gap: all gaps that begin before `next`.
     #[prost(message, repeated, tag = "10")]
     pub gaps: ::prost::alloc::vec::Vec<Gap>,
+    /// Whether the stream is encrypted in the source.
+    #[prost(bool, tag = "11")]
+    pub is_encrypted: bool,
+    /// A client has deleted the messages before this offset. Retention does not move it.
+    #[prost(uint64, tag = "12")]
+    pub deleted_before: u64,
+    /// Older servers send none. While messages cannot travel, a piece without offsets brings them.
+    #[prost(message, optional, tag = "13")]
+    pub ends: ::core::option::Option<SourceEnds>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CopyStop {
@@ -18442,6 +18654,12 @@ pub struct PositionsRequest {
     /// Without this, the answer leaves out the queues with `order` or `paused`.
     #[prost(bool, tag = "4")]
     pub knows_order_and_pause: bool,
+    /// Without this, the request fails unless all positions can be read.
+    #[prost(bool, tag = "5")]
+    pub accepts_partial: bool,
+    /// Without this, the answer leaves out the queues with `reports`.
+    #[prost(bool, tag = "6")]
+    pub knows_reports: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PositionsResponse {
@@ -18453,6 +18671,19 @@ pub struct PositionsResponse {
     /// Only for `with_states`. They were read before `groups`, so those have each message that was replayed.
     #[prost(message, repeated, tag = "3")]
     pub replays: ::prost::alloc::vec::Vec<CopiedReplays>,
+    /// For each asked stream that is an output of one of the `groups`. They were read after the groups, so each message
+    /// that was committed together with a position lies before them. A stream is missing if a leader did not answer.
+    #[prost(map = "string, message", tag = "4")]
+    pub output_ends: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        CopiedStreamEnds,
+    >,
+    /// Why some positions are missing. Empty if none is.
+    #[prost(string, tag = "5")]
+    pub failure: ::prost::alloc::string::String,
+    /// Whether positions in the asked streams are left out, because the caller lacks the right to see them.
+    #[prost(bool, tag = "6")]
+    pub has_hidden_groups: bool,
 }
 /// Which dead letters of one queue no longer wait.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -18523,6 +18754,18 @@ pub struct GroupPositions {
     /// Only for a queue, by partition. A partition without one begins anew at its offset.
     #[prost(map = "uint32, message", tag = "12")]
     pub states: ::std::collections::HashMap<u32, CopiedQueueState>,
+    /// The streams that the transactions have written to in which it has committed positions.
+    #[prost(string, repeated, tag = "13")]
+    pub outputs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Set if those are too many to list.
+    #[prost(bool, tag = "14")]
+    pub has_any_output: bool,
+    /// One number for each transaction that may still change a position.
+    #[prost(fixed64, repeated, tag = "15")]
+    pub open_transactions: ::prost::alloc::vec::Vec<u64>,
+    /// Only for a queue.
+    #[prost(bool, tag = "16")]
+    pub has_running_jobs: bool,
 }
 /// What a queue has done in one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -18557,6 +18800,9 @@ pub struct DemoteRequest {
     /// Groups that work in the caller's cluster by themselves.
     #[prost(string, repeated, tag = "8")]
     pub own_groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Queues that move to the caller's cluster. The receiver's deliver nothing more from the stream.
+    #[prost(string, repeated, tag = "9")]
+    pub moved_queues: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DemoteResponse {
@@ -18575,6 +18821,9 @@ pub struct ReturnStraysRequest {
     pub id_prefix: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", tag = "4")]
     pub batches: ::prost::bytes::Bytes,
+    /// For `__schemas`, in place of batches: versions of subjects, as JSON. Older servers refuse that stream.
+    #[prost(string, repeated, tag = "5")]
+    pub schemas: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// What the servers of one cluster ask each other.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -18588,6 +18837,9 @@ pub struct LinkQuestion {
     /// The id of a queue whose stored states were replaced. The receiver loads them again.
     #[prost(uint64, optional, tag = "3")]
     pub replaced_queue: ::core::option::Option<u64>,
+    /// The receiver answers when its partitions follow the metadata up to this version.
+    #[prost(uint64, optional, tag = "4")]
+    pub awaited_version: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LinkAnswer {
@@ -18663,6 +18915,30 @@ pub struct StoredStream {
     /// The generation of the takeover that `rival` does not know of.
     #[prost(uint64, tag = "18")]
     pub rival_in: u64,
+    /// The switch that this cluster has last begun for it. It stays after its end, so the other streams learn the outcome.
+    #[prost(message, optional, tag = "19")]
+    pub switch: ::core::option::Option<StoredSwitch>,
+    /// Set while it is writable after a switch or a takeover.
+    #[prost(message, optional, tag = "20")]
+    pub former_source: ::core::option::Option<StoredSource>,
+    /// The queues that its last switch or takeover moves to this cluster.
+    #[prost(string, repeated, tag = "21")]
+    pub moved_queues: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// In a former source: the queues that have moved away, and deliver nothing from it.
+    #[prost(string, repeated, tag = "22")]
+    pub stopped_queues: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether a switch has demoted it, and the other cluster has not been seen writable yet.
+    #[prost(bool, tag = "23")]
+    pub awaits_new_source: bool,
+    /// If a link has created it: the stream from which it was made, then the one from which that was made, and so on.
+    #[prost(message, repeated, tag = "24")]
+    pub lineage: ::prost::alloc::vec::Vec<ClusterStream>,
+    /// Set if it has ever had a merge. A mirror has that of its source.
+    #[prost(message, optional, tag = "25")]
+    pub history: ::core::option::Option<MergeHistory>,
+    /// Missing if it is the first one itself, has another name than its source, or was made before feature level 18.
+    #[prost(message, optional, tag = "26")]
+    pub first_stream: ::core::option::Option<FirstStream>,
     #[prost(oneof = "stored_stream::Handover", tags = "7, 8, 9")]
     pub handover: ::core::option::Option<stored_stream::Handover>,
 }
@@ -18680,7 +18956,25 @@ pub mod stored_stream {
         GivesUp(::prost::alloc::string::String),
     }
 }
+/// The streams that have the same one become writable together, or none does.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredSwitch {
+    #[prost(int64, tag = "1")]
+    pub began_at: i64,
+    #[prost(uint64, tag = "2")]
+    pub stream_count: u64,
+    #[prost(bool, tag = "3")]
+    pub is_forced: bool,
+}
+/// The stream with which a line of mirrors began. Kafka's clients know all of them by its topic id.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FirstStream {
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub stream_id: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoredSource {
     #[prost(string, tag = "1")]
     pub cluster_id: ::prost::alloc::string::String,
@@ -18698,6 +18992,22 @@ pub struct StoredSource {
     /// So many partitions are older than the link. What they had lost before its first contact is not missed.
     #[prost(uint32, tag = "7")]
     pub old_partitions: u32,
+    /// The `start_time` of the pattern when the copy began. Later options do not change it.
+    #[prost(int64, optional, tag = "8")]
+    pub start_time: ::core::option::Option<i64>,
+    /// Whether the source has ever been seen encrypted, and whether a replica here may still store plain text.
+    #[prost(bool, tag = "9")]
+    pub is_encrypted: bool,
+    #[prost(bool, tag = "10")]
+    pub awaits_encryption: bool,
+    /// For a merge: whether `identity` is the source's origin, see `MergeHistory`.
+    #[prost(bool, tag = "11")]
+    pub is_by_origin: bool,
+    #[prost(message, optional, tag = "12")]
+    pub recovery: ::core::option::Option<MergeRecovery>,
+    /// Which messages of the source the merge does not bring, and the remedy.
+    #[prost(string, tag = "13")]
+    pub shortfall: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoredPartition {
@@ -18729,6 +19039,12 @@ pub struct StoredPartition {
     /// The figures of `taken_over`. They are only shown, so it does no harm that older servers drop them.
     #[prost(message, optional, tag = "11")]
     pub takeover: ::core::option::Option<StoredTakeover>,
+    /// Where a mirror began. The partition is trimmed to there, although no client has deleted anything.
+    #[prost(uint64, tag = "12")]
+    pub first_copied: u64,
+    /// In partition 0 of a restored stream. It counts until the stream has an entry of its own.
+    #[prost(message, optional, tag = "13")]
+    pub restored_history: ::core::option::Option<MergeHistory>,
 }
 /// What a takeover has found in one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -18738,12 +19054,35 @@ pub struct StoredTakeover {
     pub copied_end: u64,
     #[prost(int64, optional, tag = "2")]
     pub last_time: ::core::option::Option<i64>,
-    /// How many more offsets the source was known to have.
+    /// How many messages were known to be missing.
     #[prost(uint64, tag = "3")]
     pub missing: u64,
     /// Where new messages begin.
     #[prost(uint64, tag = "4")]
     pub next_offset: u64,
+    /// Whether more may have been missing. Then 0 means that the number is unknown.
+    #[prost(bool, tag = "5")]
+    pub is_partial: bool,
+}
+/// What one partition of a source was last known to have beyond its copy.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Backlog {
+    #[prost(message, optional, tag = "1")]
+    pub ends: ::core::option::Option<SourceEnds>,
+    /// The source's offset at which the copy goes on.
+    #[prost(uint64, tag = "2")]
+    pub next: u64,
+    /// If the logs have parted: the offset from which the copy lacks the source's messages.
+    #[prost(uint64, optional, tag = "3")]
+    pub fork: ::core::option::Option<u64>,
+    /// In partition 0: the messages of the partitions that only the source has.
+    #[prost(uint64, tag = "4")]
+    pub in_other_partitions: u64,
+    /// Whether the source may have had more even then.
+    #[prost(bool, tag = "5")]
+    pub is_partial: bool,
+    #[prost(int64, optional, tag = "6")]
+    pub as_of: ::core::option::Option<i64>,
 }
 /// What a partition remembers of one partition in a source.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -18777,6 +19116,118 @@ pub struct StoredFeed {
     /// Whether an old partition has had its first contact.
     #[prost(bool, tag = "12")]
     pub has_begun: bool,
+    /// The `planned_at` of the last recovery that was begun. It has read the source up to `recovered_to`.
+    #[prost(int64, tag = "13")]
+    pub recovery_of: i64,
+    #[prost(uint64, optional, tag = "14")]
+    pub recovered_to: ::core::option::Option<u64>,
+    #[prost(bool, tag = "15")]
+    pub is_recovered: bool,
+    /// These two are only shown, so it does no harm that older servers drop them.
+    #[prost(message, optional, tag = "16")]
+    pub backlog: ::core::option::Option<Backlog>,
+    /// The messages of the ranges that `missed` had no more room for.
+    #[prost(uint64, tag = "17")]
+    pub earlier_missed: u64,
+}
+/// Where the messages of a stream with merges were published. An origin names one writable stream in one cluster.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MergeHistory {
+    /// The origin of what is published here. Absent: the stream's identity.
+    #[prost(int64, optional, tag = "1")]
+    pub origin: ::core::option::Option<i64>,
+    /// The origins from which a restore or a mirror has brought the start of the log, oldest first.
+    #[prost(message, repeated, tag = "2")]
+    pub ancestors: ::prost::alloc::vec::Vec<MergeAncestor>,
+    /// The origins that it merges, or has merged.
+    #[prost(message, repeated, tag = "3")]
+    pub merged: ::prost::alloc::vec::Vec<MergedOrigin>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MergeAncestor {
+    #[prost(int64, tag = "1")]
+    pub origin: i64,
+    /// For each partition, where the next origin begins.
+    #[prost(uint64, repeated, tag = "2")]
+    pub ends: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MergedOrigin {
+    #[prost(int64, tag = "1")]
+    pub origin: i64,
+    /// For each partition of the origin, the one that has its messages.
+    #[prost(uint32, repeated, tag = "2")]
+    pub targets: ::prost::alloc::vec::Vec<u32>,
+}
+/// A merge that a source has now.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SourceMerge {
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(int64, tag = "3")]
+    pub origin: i64,
+    #[prost(bool, tag = "4")]
+    pub is_by_origin: bool,
+}
+/// What a merge takes from its source besides the messages of the source's own origin.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MergeRecovery {
+    /// When it has last changed. The source's log is then read again.
+    #[prost(int64, tag = "1")]
+    pub planned_at: i64,
+    /// All ancestors of the source, and the origins of those that are taken.
+    #[prost(message, repeated, tag = "2")]
+    pub ancestors: ::prost::alloc::vec::Vec<MergeAncestor>,
+    #[prost(int64, repeated, tag = "3")]
+    pub inherited: ::prost::alloc::vec::Vec<i64>,
+    /// The origins that neither cluster merges any more, with their partitions in the source.
+    #[prost(message, repeated, tag = "4")]
+    pub ended: ::prost::alloc::vec::Vec<MergedOrigin>,
+}
+/// One partition of an origin.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecoveredProducer {
+    /// Its id in the stamps of merged batches, before any parting.
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    /// The caller has its messages before this offset.
+    #[prost(uint64, tag = "2")]
+    pub next: u64,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum LinkReadiness {
+    Unknown = 0,
+    Ready = 1,
+    NotReady = 2,
+    /// The link copies no stream now, like the link back in a source.
+    Unused = 3,
+}
+impl LinkReadiness {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unknown => "LINK_READINESS_UNKNOWN",
+            Self::Ready => "LINK_READINESS_READY",
+            Self::NotReady => "LINK_READINESS_NOT_READY",
+            Self::Unused => "LINK_READINESS_UNUSED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "LINK_READINESS_UNKNOWN" => Some(Self::Unknown),
+            "LINK_READINESS_READY" => Some(Self::Ready),
+            "LINK_READINESS_NOT_READY" => Some(Self::NotReady),
+            "LINK_READINESS_UNUSED" => Some(Self::Unused),
+            _ => None,
+        }
+    }
 }
 /// Generated client implementations.
 pub mod links_client {
@@ -18942,6 +19393,31 @@ pub mod links_client {
                 .insert(GrpcMethod::new("liftbridge.v1.Links", "LinkRules"));
             self.inner.unary(req, path, codec).await
         }
+        /// Whether a failover would work now. It changes nothing.
+        pub async fn check_links(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckLinksRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckLinksResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Links/CheckLinks",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Links", "CheckLinks"));
+            self.inner.unary(req, path, codec).await
+        }
         /// For the servers of another cluster, in the source.
         pub async fn describe(
             &mut self,
@@ -19093,6 +19569,14 @@ pub mod links_server {
             request: tonic::Request<super::LinkRulesRequest>,
         ) -> std::result::Result<
             tonic::Response<super::LinkRulesResponse>,
+            tonic::Status,
+        >;
+        /// Whether a failover would work now. It changes nothing.
+        async fn check_links(
+            &self,
+            request: tonic::Request<super::CheckLinksRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckLinksResponse>,
             tonic::Status,
         >;
         /// For the servers of another cluster, in the source.
@@ -19323,6 +19807,49 @@ pub mod links_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LinkRulesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Links/CheckLinks" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckLinksSvc<T: Links>(pub Arc<T>);
+                    impl<T: Links> tonic::server::UnaryService<super::CheckLinksRequest>
+                    for CheckLinksSvc<T> {
+                        type Response = super::CheckLinksResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckLinksRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Links>::check_links(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckLinksSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

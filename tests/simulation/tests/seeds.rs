@@ -123,8 +123,17 @@ fn no_seed_of_a_cluster_breaks_a_rule() {
 fn no_seed_of_a_federation_breaks_a_rule() {
     // Ten seeds in a row have all kinds of worlds.
     let sum = check_world("federation", 20, 10);
-    for (name, least) in [("messages copied", 1000), ("switches", 2), ("takeovers", 2), ("strays", 5), ("partings", 1)]
-    {
+    for (name, least) in [
+        ("messages copied", 1000),
+        ("switches", 2),
+        ("takeovers", 2),
+        ("strays", 5),
+        ("partings", 1),
+        ("application switches", 2),
+        ("application commits", 10),
+        ("application positions copied", 10),
+        ("application jobs done", 20),
+    ] {
         assert!(sum.count(name) >= least, "the runs reach too few of `{name}`:\n{sum}");
     }
 }

@@ -157,7 +157,7 @@ impl Site {
         schemas::prepare(listeners.channel().await?, scale).await?;
         create_queue(server, QUEUE, WIDE).await?;
         create_queue(server, NULLS_QUEUE, NULLS).await?;
-        let all_streams = v1::DescribeSourceRequest { patterns: vec!["*".to_owned()], known_version: 0 };
+        let all_streams = v1::DescribeSourceRequest { patterns: vec!["*".to_owned()], ..Default::default() };
         let source = LinksClient::new(listeners.channel().await?).describe(all_streams).await?.into_inner();
         if mode == Mode::Enforce {
             enforce(server).await?;

@@ -23,6 +23,14 @@ const READINGS: usize = 40;
 /// The bytes of a snapshot file before its protobuf message.
 const SNAPSHOT_HEADER_BYTES: usize = 20;
 
+/// A directory whose folder `data` is a copy of this fixture.
+pub(crate) fn directory_with(fixture: &str) -> TempDir {
+    let directory = TempDir::new().unwrap();
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(fixture);
+    damage::copy_tree(&source, &directory.path().join("data"));
+    directory
+}
+
 #[tokio::test]
 async fn every_format_of_version_1_can_be_read() {
     let directory = TempDir::new().unwrap();
@@ -259,21 +267,21 @@ async fn an_upgrade_stays_open_with_manual_and_becomes_final_with_auto() {
     assert_eq!(snapshot_levels(&data), [2].into());
 
     let server = Server::start_with(&data, &auto).await;
-    within("only snapshots of level 17", async {
-        while snapshot_levels(&data) != [17].into() {
+    within("only snapshots of level 18", async {
+        while snapshot_levels(&data) != [18].into() {
             next_check().await;
         }
     })
     .await;
     server.kill().await;
     let server = Server::start_with(&data, &manual).await;
-    assert!(status(&server).await.contains("feature level 17"), "the level never falls");
+    assert!(status(&server).await.contains("feature level 18"), "the level never falls");
     assert!(admin(&server, &["subscribe", "none", "--values"]).await.succeeded().ends_with("held\n"));
 }
 
 #[tokio::test]
 async fn a_new_cluster_is_founded_at_the_level_that_its_founder_offers() {
-    for (finalize, level) in [("manual", 2), ("auto", 17)] {
+    for (finalize, level) in [("manual", 2), ("auto", 18)] {
         let directory = TempDir::new().unwrap();
         let data = directory.path().join("data");
         let options = Options::default().with_config(format!("clustering.upgrade.finalize: {finalize}"));

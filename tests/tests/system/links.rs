@@ -1,14 +1,24 @@
 //! Links between real clusters, through the command line. A proxy on loopback cuts and slows them.
 
 mod answers;
+mod applications;
+mod check;
 mod clusters;
 mod competing_sources;
 mod dead_letters;
 mod failover;
+mod fitness;
+mod losses;
 mod merges;
 mod mirrors;
+mod moved_queues;
+mod outputs;
+mod patterns;
 mod proxy;
 mod queues;
+mod restores;
+mod stray_schemas;
+mod strays;
 
 use std::fmt::Debug;
 use std::net::SocketAddr;

@@ -2,6 +2,7 @@
 
 mod audit;
 mod decoding;
+mod link_checks;
 mod links;
 mod queue_owners;
 mod schemas;

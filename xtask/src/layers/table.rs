@@ -334,6 +334,7 @@ pub(super) const LAYERS: &[Layer] = &[
             "liftbridge-pool",
             "liftbridge-access-wire",
             "liftbridge-commitlog",
+            "liftbridge-schemas",
             "liftbridge-metadata-raft",
             "liftbridge-broker",
             "liftbridge-gate",

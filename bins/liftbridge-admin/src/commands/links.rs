@@ -1,25 +1,22 @@
 //! `links`: mirrors and merges the streams of other clusters, and changes the cluster that takes their publishers.
 
+mod check;
+mod chosen;
+mod failover;
 mod rules;
 mod status;
 
 use std::time::Duration;
 
 use clap::Subcommand;
-use liftbridge_client::{
-    Client, LinkChange, LinkChanged, LinkFact, LinkOptions, LinkTarget, LinkedStream, Links, Offset,
-};
+use liftbridge_client::{Client, FailoverKind, LinkChange, LinkChanged, LinkFact, LinkTarget, Offset};
 use serde_json::{Value, json};
-use tokio::time::Instant;
 
+use self::chosen::Chosen;
 use crate::confirmation::{ConfirmationArguments, optional_yes};
 use crate::failure::Failure;
 use crate::output::{Output, printable};
 use crate::values;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long the command waits for a takeover, or for a switch to be given up.
-const TIMEOUT: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LinksCommand {
@@ -58,6 +55,9 @@ pub(crate) enum LinksCommand {
         /// A setting that does not follow the source, as in retention-max-age; can be repeated.
         #[arg(long, value_delimiter = ',', value_name = "SETTING")]
         own: Vec<String>,
+        /// Also remove the messages that clients delete in the source: by truncate, empty or Kafka's `DeleteRecords`.
+        #[arg(long)]
+        follow_deletes: bool,
     },
     /// Add the messages that are published in the other cluster to writable streams here.
     Merge {
@@ -69,19 +69,23 @@ pub(crate) enum LinksCommand {
     },
     /// Show the state and the lag of each linked stream, and what to do.
     Status,
-    /// Make mirrors writable, and their sources mirrors. Nothing is lost. Needs a link in each direction.
+    /// Move streams here with their groups, queues and schemas. Nothing is lost. Needs a link in each direction.
     #[command(arg = optional_yes())]
     Switch {
         #[command(flatten)]
-        named: Named,
+        scope: failover::Scope,
+        /// Switch although a stream or a position stays behind. No message of the switched streams is lost.
+        #[arg(long)]
+        force: bool,
         /// Give up after this time, and open the source again.
         #[arg(long, value_parser = values::duration, default_value = "2m", value_name = "TIME")]
         within: Duration,
     },
-    /// Make mirrors writable without their source. What was not copied is missing.
+    /// Move streams here with their groups, queues and schemas when their source is gone. What was not copied is
+    /// missing.
     Takeover {
         #[command(flatten)]
-        named: Named,
+        scope: failover::Scope,
         /// The offsets to leave unused. Default: 16777216, and 0 with concurrency control.
         #[arg(long, value_name = "COUNT")]
         skip_offsets: Option<u64>,
@@ -105,15 +109,22 @@ pub(crate) enum LinksCommand {
     Strays {
         #[command(flatten)]
         named: Named,
-        /// Send them to the present source.
+        /// Send them to the present source, and hide them at their old offsets.
         #[arg(long)]
         publish: bool,
+        /// Hide them for good, without publishing them.
+        #[arg(long, conflicts_with = "publish")]
+        discard: bool,
+        #[command(flatten)]
+        confirmation: ConfirmationArguments,
     },
-    /// Show the rules, roles and users for linked streams that the source has and this cluster lacks.
+    /// Say whether a switch and a takeover would work now, and what is missing. Exits with 1 unless both would.
+    Check(check::Arguments),
+    /// Show the rules, roles, users and quotas for linked streams that the source has and this cluster lacks.
     Rules {
         /// The link.
         link: String,
-        /// Add the rules and roles.
+        /// Add the rules, the roles and the quotas of users.
         #[arg(long)]
         apply: bool,
     },
@@ -125,46 +136,11 @@ pub(crate) struct Named {
     streams: String,
 }
 
-#[derive(Debug, clap::Args)]
-pub(crate) struct Chosen {
-    /// The link.
-    link: String,
-    /// The name of a stream there; `*` stands for any text. Later streams count, too.
-    streams: String,
-    /// The name here; `%` stands for the name there.
-    #[arg(long = "as", value_name = "NAME")]
-    rename: Option<String>,
-    /// The replicas of the streams that the link creates. Default: up to 3.
-    #[arg(long, value_name = "COUNT")]
-    replicas: Option<u32>,
-    /// When the source has lost messages: go on and say so, or stop until `links accept`.
-    #[arg(long, value_parser = ["go-on", "stop"], default_value = "go-on")]
-    on_gap: String,
-    /// Store an encrypted stream without encryption.
-    #[arg(long)]
-    unencrypted: bool,
-    /// Copy a stream with a schema check, although its ids mean other schemas here. A merge then skips the check here.
-    #[arg(long)]
-    ignore_schemas: bool,
-}
-
-impl Chosen {
-    fn options(&self) -> LinkOptions {
-        let mut options = LinkOptions::default();
-        options.pattern = self.streams.clone();
-        options.rename = self.rename.clone().unwrap_or_default();
-        options.replicas = self.replicas.unwrap_or_default();
-        options.stops_at_gap = self.on_gap == "stop";
-        options.is_unencrypted = self.unencrypted;
-        options.ignores_schemas = self.ignore_schemas;
-        options
-    }
-}
-
 pub(super) async fn run(command: LinksCommand, client: &Client, output: &mut Output) -> Result<(), Failure> {
     let links = client.links();
     let changed = match command {
         LinksCommand::Status => return status::show(&links.status().await?, output),
+        LinksCommand::Check(arguments) => return check::run(&links, arguments, output).await,
         LinksCommand::Rules { link, apply } => {
             let mode = if apply { rules::Mode::Apply } else { rules::Mode::DryRun };
             return rules::run(client, &link, mode, output).await;
@@ -178,10 +154,11 @@ pub(super) async fn run(command: LinksCommand, client: &Client, output: &mut Out
             links.change(&link, LinkChange::Add(target)).await?
         }
         LinksCommand::Remove { link, pattern } => links.change(&link, LinkChange::Remove(pattern)).await?,
-        LinksCommand::Mirror { chosen, groups, own } => {
+        LinksCommand::Mirror { chosen, groups, own, follow_deletes } => {
             let mut options = chosen.options();
             options.groups = groups;
             options.own_settings = own;
+            options.follows_deletes = follow_deletes;
             links.change(&chosen.link, LinkChange::Mirror(options)).await?
         }
         LinksCommand::Merge { chosen, conflicts } => {
@@ -189,15 +166,13 @@ pub(super) async fn run(command: LinksCommand, client: &Client, output: &mut Out
             options.conflicts = conflicts.unwrap_or_default();
             links.change(&chosen.link, LinkChange::Merge(options)).await?
         }
-        LinksCommand::Switch { named, within } => {
-            let begun = links.change(&named.streams, LinkChange::Switch(within)).await?;
-            until_writable(&links, begun, within.saturating_add(TIMEOUT)).await?
+        LinksCommand::Switch { scope, within, force } => {
+            let mut switch = scope.failover(FailoverKind::Switch(within));
+            switch.is_forced = force;
+            failover::switch(&links, &scope, switch, within).await?
         }
-        LinksCommand::Takeover { named, skip_offsets, confirmation } => {
-            confirmation
-                .confirm_after(&text(&links.plan_takeover(&named.streams).await?), "take these streams over")?;
-            until_writable(&links, links.change(&named.streams, LinkChange::Takeover(skip_offsets)).await?, TIMEOUT)
-                .await?
+        LinksCommand::Takeover { scope, skip_offsets, confirmation } => {
+            failover::take_over(&links, &scope, skip_offsets, confirmation).await?
         }
         LinksCommand::Rejoin(named) => links.change(&named.streams, LinkChange::Rejoin).await?,
         LinksCommand::Accept(named) => links.change(&named.streams, LinkChange::Accept).await?,
@@ -205,7 +180,12 @@ pub(super) async fn run(command: LinksCommand, client: &Client, output: &mut Out
             confirmation.confirm_after(&text(&links.plan_reset(&named.streams).await?), "delete these mirrors")?;
             links.change(&named.streams, LinkChange::Reset).await?
         }
-        LinksCommand::Strays { named, publish } => {
+        LinksCommand::Strays { named, discard: true, confirmation, .. } => {
+            let listed = links.change(&named.streams, LinkChange::ListStrays).await?;
+            confirmation.confirm_after(&text(&listed), "discard these strays")?;
+            links.change(&named.streams, LinkChange::DiscardStrays).await?
+        }
+        LinksCommand::Strays { named, publish, .. } => {
             links
                 .change(&named.streams, if publish { LinkChange::PublishStrays } else { LinkChange::ListStrays })
                 .await?
@@ -241,47 +221,6 @@ fn fact_view(fact: &LinkFact) -> Value {
     view
 }
 
-fn writable_fact(stream: &str) -> LinkFact {
-    let mut fact = LinkFact::default();
-    fact.kind = "writable".to_owned();
-    fact.text = format!("{stream}  is writable here");
-    fact.stream = Some(stream.to_owned());
-    fact
-}
-
 fn text(changed: &LinkChanged) -> String {
     Vec::from_iter(changed.lines.iter().map(|line| printable(line))).join("\n")
-}
-
-/// The controller carries a switch or a takeover out, also if this command ends.
-async fn until_writable(links: &Links, mut begun: LinkChanged, timeout: Duration) -> Result<LinkChanged, Failure> {
-    let began = Instant::now();
-    loop {
-        let mut rows = links.status().await?;
-        rows.retain(|row| begun.streams.contains(&row.stream));
-        let is_open = |row: &&LinkedStream| row.kind == "source" && row.state != "taking-over";
-        if begun.streams.iter().all(|name| rows.iter().filter(is_open).any(|row| row.stream == *name)) {
-            begun.lines.clear();
-            begun.facts.clear();
-            for row in rows.iter().filter(is_open) {
-                let writable = writable_fact(&row.stream);
-                begun.lines.push(writable.text.clone());
-                begun.lines.extend_from_slice(&row.notes);
-                begun.facts.push(writable);
-                begun.facts.extend_from_slice(&row.facts);
-            }
-            return Ok(begun);
-        }
-
-        // This looks at the text, because older servers send no facts.
-        let given_up =
-            rows.iter().find_map(|row| Some((row, row.notes.iter().find(|it| it.starts_with("the last switch"))?)));
-        if let Some((row, note)) = given_up {
-            return Err(Failure::Handover(printable(&format!("`{}`: {note}", row.stream))));
-        }
-        if began.elapsed() > timeout {
-            return Err(Failure::Handover("it has not finished yet, and goes on: see `links status`".to_owned()));
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
 }

@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use thiserror::Error;
 
-use super::Limit;
+use super::{Limit, Quota};
 use crate::identity::Identity;
+use crate::shell::shell_word;
 use crate::state::AccessState;
 
 /// The clients that share a quota.
@@ -24,6 +25,29 @@ pub enum Holder {
     Network(Network),
     /// Each user by itself, and each address of anonymous clients by itself.
     Default,
+}
+
+impl Holder {
+    /// The user, if the quota is only for clients of one.
+    pub fn user(&self) -> Option<&str> {
+        match self {
+            Self::UserClient(user, _) | Self::User(user) => Some(user),
+            Self::Client(_) | Self::Network(_) | Self::Default => None,
+        }
+    }
+
+    /// The command of `liftbridge-admin` that gives it these limits.
+    #[doc(hidden)]
+    pub fn command_to_set(&self, quota: Quota) -> String {
+        let holder = match self {
+            Self::UserClient(user, client) => format!("user {} --client {}", shell_word(user), shell_word(client)),
+            Self::User(user) => format!("user {}", shell_word(user)),
+            Self::Client(client) => format!("client {}", shell_word(client)),
+            Self::Network(_) | Self::Default => self.to_string(),
+        };
+        let limits = Vec::from_iter(quota.limits().map(|(limit, value)| format!("--{} {value}", limit.name())));
+        format!("quotas set {holder} {}", limits.join(" "))
+    }
 }
 
 impl fmt::Display for Holder {

@@ -9,7 +9,7 @@ use super::action::Action;
 use super::resource::{Kind, Resource};
 use super::rule::{Named, Rule, Scope, Target};
 use super::subjects;
-use crate::identity::Identity;
+use crate::identity::{Identity, Source};
 use crate::state::{AccessState, Member};
 
 /// The bits of actions.
@@ -142,6 +142,18 @@ impl Policy {
         members.filter_map(|member| self.roles.get(&member)).flatten().cloned().collect()
     }
 
+    /// What each client of a target may do, apart from the rules that only some of them have.
+    pub fn rights_of_target(&self, target: &Target) -> Rights {
+        match target {
+            Target::User(name) => self.rights_of(&Identity::new(Source::Agreed, name)),
+            Target::Anonymous => self.rights_of(&Identity::anonymous()),
+            Target::Role(_) | Target::Everybody => {
+                let targets = BTreeSet::from([target, &Target::Everybody]);
+                Rights(targets.into_iter().filter_map(|target| self.targets.get(target).cloned()).collect())
+            }
+        }
+    }
+
     /// What a client may do.
     pub fn rights_of(&self, identity: &Identity) -> Rights {
         let own = match identity.is_anonymous() {
@@ -187,6 +199,17 @@ impl Rights {
     pub fn sees(&self, resource: Resource<'_>) -> bool {
         let Mask { allowed, denied } = self.mask(resource);
         allowed & !denied != 0
+    }
+
+    /// Whether the client's rules already say all that this one does. A rule for more than a name needs its equal.
+    pub(crate) fn covers(&self, rule: &Rule) -> bool {
+        let (Scope::Stream(Named::Name(name)) | Scope::Group(Named::Name(name))) = &rule.scope else {
+            return self.rules().any(|own| own == rule);
+        };
+        let kind = rule.scope.kind();
+        let mask = self.mask(Resource { kind, name });
+        let present = if rule.denies { mask.denied } else { mask.allowed };
+        rule.actions.expanded(kind) & !present == 0
     }
 
     /// The rules for the client.

@@ -52,6 +52,9 @@ impl AdminCalls<'_> {
             super::schema_metrics::show_checks(self.node);
             super::link_metrics::show_links(&self.node.linked_streams());
         }
+        if let Some(links) = self.node.link_service() {
+            super::link_metrics::show_readiness(&links.failover_readiness());
+        }
         super::schema_metrics::show_registry(self.node);
         let feature_level = replicas.member.metadata.state().feature_level();
         show_server(&*replicas.volume, feature_level);

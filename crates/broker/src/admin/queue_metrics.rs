@@ -80,7 +80,7 @@ fn describe() {
     metrics::describe_gauge!(DELAYED, Unit::Count, "Messages that wait for the time that their publisher has set.");
     metrics::describe_gauge!(BLOCKED_MESSAGES, Unit::Count, "Messages that wait for an earlier one with the same key.");
     metrics::describe_gauge!(WORKERS, Unit::Count, "The workers of the queue. Each of its streams shows all of them.");
-    metrics::describe_gauge!(PAUSED, "1 if the queue is paused.");
+    metrics::describe_gauge!(PAUSED, "1 if the queue is paused, or another cluster does its work in the stream.");
     metrics::describe_gauge!(WAITING, Unit::Count, "Pending messages that wait for their next attempt.");
     metrics::describe_gauge!(PENDING, Unit::Count, "Messages that a queue has delivered and that are not done.");
     metrics::describe_gauge!(

@@ -15,6 +15,7 @@ use crate::errors::{NotAgreed, TrimError};
 use crate::publish::producer_of;
 use crate::reports::CommittedOffsets;
 use crate::requests::{TrimPartition, TrimPoint};
+use crate::streams::Inflow;
 
 impl AdminCalls<'_> {
     /// Removes all records before an offset from a partition. Only the leader can do that, because it knows what is
@@ -28,6 +29,9 @@ impl AdminCalls<'_> {
         let (client, TrimPartition { stream, partition, before }) = request.into_parts();
         if self.broker.is_servers_stream(&stream) {
             return Err(TrimError::Reserved);
+        }
+        if self.broker.agreed(&stream).is_some_and(|stream| is_trimmed_only_by_link(&stream)) {
+            return Err(TrimError::Mirror);
         }
         let (partition, agreed) = self.broker.agreed_partition(&stream, partition).ok_or(TrimError::NotFound)?;
         // This broker leads nothing before its partitions are open.
@@ -78,6 +82,11 @@ impl AdminCalls<'_> {
             .ok_or(TrimError::NotFound)?;
         self.broker.streams().resume(&stream, partition.partition).await.map_err(refused)
     }
+}
+
+/// A link never copies an offset again, so what a client removed from a mirror would be missing after a failover.
+pub(super) fn is_trimmed_only_by_link(stream: &metadata::Stream) -> bool {
+    Inflow::of(&stream.overrides.topic_configs) == Some(Inflow::Link)
 }
 
 /// The offset of the first record to keep, if all records before it are committed.

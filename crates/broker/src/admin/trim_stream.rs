@@ -5,6 +5,7 @@ use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft::{Command, PartitionName, Rejection, TrimPartition};
 use liftbridge_types::LogPosition;
 
+use super::trim_partition::is_trimmed_only_by_link;
 use crate::broker::AdminCalls;
 use crate::errors::{SeekError, TrimStreamError};
 use crate::read::{PartitionMove, SeekMode, chosen_partitions};
@@ -25,6 +26,9 @@ impl AdminCalls<'_> {
             return Err(TrimStreamError::Reserved);
         }
         let stream = self.broker.reading().stream_named(&name).await?;
+        if is_trimmed_only_by_link(&stream) {
+            return Err(TrimStreamError::Mirror);
+        }
         let partitions = chosen_partitions(&stream, partition)?.into_iter().map(|id| (id, None)).collect();
         let mut moves = self.broker.reading().plan_moves(&stream, &partitions, before, SeekMode::Apply).await?;
         let mut trims = Vec::new();

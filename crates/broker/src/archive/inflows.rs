@@ -1,5 +1,6 @@
 //! Fills restored streams from the archive, and lets mounts follow their clusters.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use liftbridge_types::{ArchivePointer, PartitionId, StreamId, StreamName, Timest
 use tokio::time::Instant;
 
 use crate::archive_access::Task;
+use crate::broker::Broker;
 use crate::errors::ArchiveCallError;
 use crate::node::Node;
 use crate::streams::Inflow;
@@ -91,8 +93,8 @@ impl Node {
     }
 
     /// Gives mounted streams the pointers of their clusters' newest catalogues.
-    async fn follow_mounts(&self) -> Result<(), ArchiveCallError> {
-        let (archives, mut newest) = (self.replicas.archive.archives(), std::collections::BTreeMap::new());
+    async fn follow_mounts(self: &Arc<Self>) -> Result<(), ArchiveCallError> {
+        let (archives, mut newest) = (self.replicas.archive.archives(), BTreeMap::new());
         for (stream, inflow) in self.inflows() {
             let Inflow::Mount(archive, source) = inflow else { continue };
             if let std::collections::btree_map::Entry::Vacant(unread) = newest.entry(archive) {
@@ -102,9 +104,8 @@ impl Node {
                 unread.insert(archives.catalogue(&folder, name).await?.ok_or_else(none)?);
             }
             let Some(catalogue): Option<&Catalogue> = newest.get(&archive) else { continue };
-            let Some(pointers) = catalogue.streams.iter().find(|it| it.id == source).map(|it| &it.pointers) else {
-                continue;
-            };
+            let Some(archived) = catalogue.streams.iter().find(|it| it.id == source) else { continue };
+            let pointers = &archived.pointers;
             if pointers.len() > stream.partitions.len() {
                 let partitions = u32::try_from(pointers.len()).unwrap_or(u32::MAX);
                 self.member
@@ -112,6 +113,7 @@ impl Node {
                     .reach(Command::AddPartitions(AddPartitions { name: stream.name.clone(), partitions }))
                     .await?;
             }
+            Broker::of(Arc::clone(self)).copy_gaps(&stream.name, stream.id, archived, BTreeMap::new()).await?;
             if !stream.partitions.iter().map(|it| it.archive.pointer.as_deref()).eq(pointers.iter().map(Some)) {
                 // The mounted archive stays where the mount has found it.
                 let others = Vec::from_iter(catalogue.locations.iter().filter(|it| it.id() != archive).cloned());

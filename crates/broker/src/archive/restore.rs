@@ -107,6 +107,7 @@ impl AdminCalls<'_> {
         let (request, node) = (request.into_request(), Arc::clone(self.node));
         self.broker.check_level(ARCHIVE_LEVEL)?;
         let plan = Plan::make(&node, request).await?;
+        plan.streams.iter().try_for_each(|planned| self.broker.check_hides_strays(&planned.stream))?;
         let (mut schemas, mut restored) = (Schemas::plan(self.broker, &plan).await?, plan.described());
         restored.notes.append(&mut schemas.notes);
         if !plan.request.is_trial {
@@ -159,7 +160,7 @@ async fn carry_out(node: &Arc<Node>, plan: &Plan, schemas: Schemas) -> Result<Ve
     Ok(notes)
 }
 
-async fn create(node: &Node, plan: &Plan, stream: &CataloguedStream) -> Result<StreamId, ArchiveCallError> {
+async fn create(node: &Arc<Node>, plan: &Plan, stream: &CataloguedStream) -> Result<StreamId, ArchiveCallError> {
     let (name, mode) = (&stream.definition.name, plan.request.mode);
     let inflow = match mode {
         RestoreMode::Mount => Inflow::Mount(plan.folder.id(), stream.id),
@@ -170,6 +171,10 @@ async fn create(node: &Node, plan: &Plan, stream: &CataloguedStream) -> Result<S
         node.member.agreement.reach(Command::DeleteStream(DeleteStream { name: name.clone() })).await?;
     }
     let id = node.create_with_inflow(stream.definition.clone(), inflow).await?;
+    // A mount takes no messages of its own, so it needs nothing but the offsets.
+    let links = node.link_service().filter(|_| !mode.is_mount());
+    let values = links.map(|links| links.restored_values(stream)).unwrap_or_default();
+    Broker::of(Arc::clone(node)).copy_gaps(name, id, stream, values).await?;
     node.attach((name, id), &stream.pointers, &plan.locations, is_copied(mode, stream)).await?;
     Ok(id)
 }

@@ -78,6 +78,15 @@ impl StreamCalls<'_> {
             return Err(ChangeStreamError::ReservedSettings);
         }
         self.check_master_key(&changes).map_err(ChangeStreamError::NoMasterKey)?;
+        if let Some(stream) = self.broker.agreed(&name)
+            && let Some(links) = self.node.link_service()
+        {
+            let overrides = stream.overrides.changed_by(&changes).without(&unset);
+            let wanted = self.node.replicas.stream_defaults.with_overrides(&overrides);
+            if let Some(objection) = links.objection_to_settings(&name, &wanted) {
+                return Err(ChangeStreamError::Linked(objection));
+            }
+        }
         // Clients of the API may create a stream whose minimum of in-sync replicas is above its number of replicas.
         // Such a stream can still be altered, as long as the request does not change the minimum.
         let stream = self.broker.agreed(&name).filter(|stream| stream.overrides.min_isr != changes.min_isr);

@@ -92,6 +92,9 @@ classes!(ExplainError {
 /// The beginning of a partition was not removed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TrimError {
+    /// A failover would open the mirror without these messages.
+    #[error("{TRIM_OF_MIRROR}")]
+    Mirror,
     /// The stream is reserved for the server.
     #[error("stream is reserved: the servers need its messages")]
     Reserved,
@@ -136,7 +139,12 @@ pub enum TrimError {
     Metadata(MetadataUnavailable),
 }
 
+const TRIM_OF_MIRROR: &str = "the stream is a mirror, and keeps the messages of its source: remove them there, and see \
+                              `links mirror --follow-deletes`";
+
 classes!(TrimError, metadata Metadata {
+    // Clients take the code of a wrong state for "not the leader" in this call, and would try again.
+    Self::Mirror => Invalid.because("readonly"),
     Self::Reserved => BadName.because("reserved"),
     Self::NotFound => NotFound.because("no-partition"),
     Self::NoLeader => Unavailable.because("no-leader"),
@@ -271,6 +279,9 @@ fn at(address: Option<&str>) -> String {
 /// The oldest messages of a stream were not removed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TrimStreamError {
+    /// A failover would open the mirror without these messages.
+    #[error("{TRIM_OF_MIRROR}")]
+    Mirror,
     /// The position was not found.
     #[error("nothing was removed: {0}")]
     Position(#[from] SeekError),
@@ -290,6 +301,7 @@ pub enum TrimStreamError {
 }
 
 classes!(TrimStreamError, metadata Metadata {
+    Self::Mirror => WrongState.because("readonly"),
     Self::Position(error) => error.class(),
     Self::Reserved => Invalid.because("reserved"),
     Self::NotDecided { .. } => WrongState.because("transaction-open"),

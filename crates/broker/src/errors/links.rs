@@ -36,6 +36,16 @@ impl LinkError {
         }
     }
 
+    /// The same error with a further sentence.
+    #[must_use]
+    pub fn followed_by(self, sentence: impl std::fmt::Display) -> Self {
+        let text = format!("{self}. {sentence}");
+        match self {
+            Self::Refused(refusal, _) => Self::Refused(refusal, text),
+            Self::Stale | Self::Unavailable(_) => Self::Unavailable(text),
+        }
+    }
+
     /// See [`Self::Unavailable`].
     pub fn unavailable(reason: impl std::fmt::Display) -> Self {
         Self::Unavailable(reason.to_string())
@@ -150,6 +160,8 @@ refusals! {
     Overloaded = "overloaded",
     /// The cluster's metadata does not allow the change, such as more replicas than servers.
     Rejected = "rejected",
+    /// A switch would leave a part of the application behind, or could not finish.
+    NotReady = "not-ready",
 }
 
 impl LinkRefusal {

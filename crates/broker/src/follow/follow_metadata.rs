@@ -169,6 +169,7 @@ impl MetadataFollower {
             Work::Reassign(reassigned) => reassign::reassign(node, reassigned).await,
             Work::Trim(trimmed) => reassign::trim(node, trimmed).await,
             Work::ShowArchived(archived) => reassign::show_archived(node, &archived),
+            Work::HideOffsets(partitions) => reassign::hide_offsets(node, &partitions),
             Work::SetPaused(partitions, paused) => {
                 let begin = |replica: &Arc<Partition>| if paused { replica.pause() } else { replica.resume() };
                 change(node, &partitions, |partition| partition.note_paused(paused), begin).await;

@@ -1,24 +1,22 @@
 //! The positions of groups, cursors and queues, in one form for a link.
 
+mod reading;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use liftbridge_auth::Authorized;
-use liftbridge_commitlog::kafka_offset;
-use liftbridge_groups::PositionCopy;
-use liftbridge_groups::cursors::{CursorName, Cursors, KeptCursor, SetCursor};
-use liftbridge_groups::kafka::{
-    Group, Groups, KafkaGroup, KafkaOffsetChange, KafkaOffsetChanges, OffsetSource, partition_of_kafka_group,
-};
+use liftbridge_groups::cursors::{CursorName, SetCursor};
+use liftbridge_groups::kafka::{KafkaOffsetChange, KafkaOffsetChanges, OffsetSource, partition_of_kafka_group};
+use liftbridge_groups::{CopiedPosition, OutputIds, PositionCopy};
 use liftbridge_metadata_raft::{Queue, QueueOwner, QueuedStream, Stream};
-use liftbridge_types::{BrokerId, GroupId, KAFKA_GROUPS, Offset, StreamId, group_of_cursor};
+use liftbridge_types::{GroupId, Offset, QueueSettings, StreamId};
 
 use super::queue_states::{CopiedState, StateSummary};
 use crate::broker::LinkCalls;
 use crate::errors::LinkError;
 use crate::queues::rights_for_copies;
-use crate::streams::CURSORS;
 
 /// So many positions are on their way at once.
 const STORE_BATCH_MAX: usize = 256;
@@ -54,6 +52,47 @@ pub struct Positions {
     pub has_members: bool,
     /// Only for a queue.
     pub queue: QueueDefinition,
+    /// What the transactions have written in which it was committed.
+    pub outputs: Outputs,
+    /// A number for each transaction in which it has a pending position.
+    pub open_transactions: BTreeSet<u64>,
+    /// Whether a job of a queue is locked or its outcome is not stored yet, or a leader has not said.
+    pub has_running_jobs: bool,
+}
+
+/// The streams that have the results of the messages before a position.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outputs {
+    /// These, by name.
+    Streams(BTreeSet<String>),
+    /// They are too many, or not known.
+    Any,
+}
+
+impl Default for Outputs {
+    fn default() -> Self {
+        Self::Streams(BTreeSet::new())
+    }
+}
+
+impl Outputs {
+    /// Adds those of another position.
+    pub fn add(&mut self, other: &Self) {
+        let Self::Streams(names) = self else { return };
+        match other {
+            Self::Streams(more) => names.extend(more.iter().cloned()),
+            Self::Any => *self = Self::Any,
+        }
+    }
+}
+
+/// The positions that can be read now.
+#[derive(Debug, Default)]
+pub struct FoundPositions {
+    /// The groups, cursors and queues.
+    pub groups: Vec<Positions>,
+    /// Why others may be missing.
+    pub failure: Option<String>,
 }
 
 /// What a link has to know of a queue.
@@ -81,6 +120,12 @@ impl QueueDefinition {
         }
     }
 
+    /// Whether it has `reports`. Then it has offsets only in its stream of reports.
+    pub fn takes_reports(&self) -> bool {
+        let mut settings = QueueSettings::default();
+        self.settings.get("reports").is_some_and(|text| settings.set("reports", text).is_ok()) && settings.reports
+    }
+
     /// Whether it is ordered or paused. A queue does not store the defaults of these settings.
     pub fn needs_delays_level(&self) -> bool {
         self.settings.contains_key("order") || self.settings.contains_key("paused")
@@ -99,124 +144,21 @@ impl Positions {
             is_own: false,
             has_members: false,
             queue: QueueDefinition::default(),
+            outputs: Outputs::default(),
+            open_transactions: BTreeSet::new(),
+            has_running_jobs: false,
         }
     }
-}
-
-/// One entry for each stream that the group reads.
-fn of_kafka_group(group: &Group, id_of: impl Fn(&str) -> Option<StreamId>) -> Vec<Positions> {
-    let KafkaGroup { id, member_count, view, .. } = group.details(&id_of);
-    let mut all = BTreeMap::new();
-    for stream in view.streams().into_iter().filter(|name| id_of(name).is_some()) {
-        let none = Positions::new(PositionKind::Kafka, id.clone(), stream.to_owned());
-        all.insert(stream, Positions { has_members: member_count > 0, ..none });
-    }
-    for ((stream, partition), kept) in group.offsets_in(&id_of) {
-        let Some(positions) = all.get_mut(stream.as_str()) else { continue };
-        let partition = partition.cast_unsigned();
-        let text = &kept.committed.metadata;
-        positions.offsets.insert(partition, kept.committed.offset);
-        if !text.is_empty() {
-            positions.texts.insert(partition, text.clone());
-        }
-        positions.is_own |= !kept.is_copy;
-    }
-    all.into_values().collect()
 }
 
 impl LinkCalls<'_> {
-    /// The servers that keep cursors, or Kafka's groups.
-    ///
-    /// # Errors
-    /// When some have no server now.
-    pub fn position_coordinators(self) -> Result<BTreeSet<BrokerId>, LinkError> {
-        let tables = [CURSORS.name, KAFKA_GROUPS].into_iter().filter(|name| self.broker.is_servers_stream(name));
-        let tables = Vec::from_iter(tables.filter_map(|name| self.broker.agreed(name)));
-        let leaders = tables.iter().flat_map(|table| &table.partitions).map(|partition| partition.leader.clone());
-        leaders
-            .collect::<Option<_>>()
-            .ok_or_else(|| LinkError::unavailable("the positions of some groups have no leader"))
-    }
-
-    /// The positions in these streams that this server keeps. Queues are not among them.
-    ///
-    /// # Errors
-    /// When it cannot read them all now.
-    pub async fn local_positions(self, streams: &BTreeSet<String>) -> Result<Vec<Positions>, LinkError> {
-        let local = &self.node.replicas.streams;
-        let id_of = |name: &str| local.get(name).filter(|_| streams.contains(name)).map(|stream| stream.id);
-        let mut all = Vec::new();
-        let cursors = self.broker.agreed(CURSORS.name);
-        let partitions = cursors.iter().flat_map(|table| table.numbered_partitions());
-        let led =
-            Vec::from_iter(partitions.filter(|(_, it)| it.leader.as_ref() == Some(self.broker.id())).map(|(id, _)| id));
-        for partition in led {
-            let found =
-                self.broker.cursors().look(partition, |it: &Cursors| Vec::from_iter(it.in_streams(id_of))).await;
-            for KeptCursor { name: CursorName { cursor, stream, partition }, position, is_copy } in
-                found.map_err(LinkError::unavailable)?
-            {
-                let has_members =
-                    group_of_cursor(&cursor).is_some_and(|id| self.state(|it| it.groups().get(id).is_some()));
-                let offsets = [(partition.cast_unsigned(), position)].into();
-                all.push(Positions {
-                    offsets,
-                    is_own: !is_copy,
-                    has_members,
-                    ..Positions::new(PositionKind::Cursor, cursor, stream)
-                });
-            }
-        }
-
-        for partition in self.broker.kafka().led_group_partitions() {
-            let shard = self.broker.kafka().groups_in(partition).await.map_err(LinkError::unavailable)?;
-            let found =
-                shard.with(|it: &mut Groups| Vec::from_iter(it.iter().flat_map(|group| of_kafka_group(group, id_of))));
-            all.extend(found.await.map_err(LinkError::unavailable)?);
-        }
-        Ok(all)
-    }
-
-    /// The positions of the queues in these streams. One that takes reports has none: its subscribers keep theirs.
-    ///
-    /// # Errors
-    /// When their states cannot be read.
-    pub async fn queue_positions(self, streams: &BTreeSet<String>) -> Result<Vec<Positions>, LinkError> {
-        let mut all = Vec::new();
-        let mut queues = self.broker.queues().all();
-        queues.retain(|entry| {
-            !entry.settings().reports && entry.streams.keys().any(|name| streams.contains(name.as_str()))
-        });
-        for queue in queues {
-            let described = self.broker.queues().describe(&Authorized::internal(()), queue).await;
-            let crate::queues::DescribedQueue { queue, workers, partitions, .. } =
-                described.map_err(LinkError::unavailable)?;
-            let by_stream = partitions.chunk_by(|one, next| one.stream == next.stream);
-            all.extend(by_stream.filter(|own| streams.contains(own[0].stream.as_str())).map(|own| {
-                Positions {
-                    kind: PositionKind::Queue,
-                    name: queue.name.to_string(),
-                    stream: own[0].stream.to_string(),
-                    offsets: own
-                        .iter()
-                        .map(|entry| {
-                            (
-                                entry.progress.head.id.stream_partition.partition.get(),
-                                kafka_offset(entry.progress.oldest),
-                            )
-                        })
-                        .collect(),
-                    texts: BTreeMap::new(),
-                    is_own: own.iter().any(|entry| entry.progress.head.totals.delivered > 0),
-                    has_members: !workers.is_empty(),
-                    queue: QueueDefinition {
-                        summaries: own.iter().filter_map(|entry| StateSummary::of(&entry.progress)).collect(),
-                        ..QueueDefinition::of(&queue)
-                    },
-                }
-            }));
-        }
-        Ok(all)
+    /// An output that has no stream here counts as deleted.
+    fn copied_position(self, terms: PositionCopy, outputs: &Outputs) -> CopiedPosition {
+        let outputs = match outputs {
+            Outputs::Streams(names) => names.iter().filter_map(|name| Some(self.broker.agreed(name)?.id)).collect(),
+            Outputs::Any => OutputIds::Any,
+        };
+        CopiedPosition { terms, outputs }
     }
 
     /// Stores the positions that a link has copied for `stream`. A queue needs those of all partitions, and begins anew
@@ -234,13 +176,14 @@ impl LinkCalls<'_> {
         let Positions { kind, name, offsets, queue, .. } = positions;
         match kind {
             PositionKind::Cursor => {
+                let copy = self.copied_position(copy, &positions.outputs);
                 let store = |(partition, position): (u32, i64)| {
                     let name = CursorName {
                         cursor: name.clone(),
                         stream: stream.name.to_string(),
                         partition: partition.cast_signed(),
                     };
-                    self.store_cursor(stream.id, name, position, copy)
+                    self.store_cursor(stream.id, name, position, copy.clone())
                 };
                 stream::iter(offsets.clone()).map(store).buffer_unordered(STORE_BATCH_MAX).try_collect().await
             }
@@ -256,7 +199,7 @@ impl LinkCalls<'_> {
         stream: StreamId,
         name: CursorName,
         position: i64,
-        copy: PositionCopy,
+        copy: CopiedPosition,
     ) -> Result<(), LinkError> {
         let request = SetCursor {
             name: name.checked().map_err(LinkError::unavailable)?,
@@ -279,7 +222,7 @@ impl LinkCalls<'_> {
     pub async fn store_kafka_positions(
         self,
         stream: &Stream,
-        Positions { name: group, offsets, texts, .. }: &Positions,
+        Positions { name: group, offsets, texts, outputs, .. }: &Positions,
         copy: PositionCopy,
     ) -> Result<(), crate::KafkaGroupsError> {
         let groups_partition = partition_of_kafka_group(group, &*self.broker.kafka().make_groups_stream().await?);
@@ -292,8 +235,8 @@ impl LinkCalls<'_> {
                 offset: Some(*offset),
                 metadata: texts.get(partition).cloned().unwrap_or_default(),
             }));
-            let changes =
-                KafkaOffsetChanges { groups_partition, source: OffsetSource::Link(copy), changes, owner: None };
+            let source = OffsetSource::Link(self.copied_position(copy, outputs));
+            let changes = KafkaOffsetChanges { groups_partition, source, changes, owner: None };
             self.broker.kafka().change_offsets(&changes, COORDINATOR_TIMEOUT).await?;
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! The calls between the servers of a cluster. Each is a type with one row in the table at the end, one arm in
 //! `cluster/inbox`, and its wire form in `liftbridge-peer`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -181,6 +182,8 @@ pub struct WriteMarkers {
     pub marker: Marker,
     /// The partitions.
     pub participants: Vec<Participant>,
+    /// The streams of all participants, which positions remember. Empty if an earlier release sends the call.
+    pub streams: BTreeSet<StreamId>,
 }
 
 /// The result of a command that another server proposed for this one.

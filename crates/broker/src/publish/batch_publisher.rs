@@ -9,10 +9,7 @@ use bytes::Bytes;
 use liftbridge_auth::{Authorized, Owner};
 use liftbridge_commitlog::kafka::KafkaBatch;
 use liftbridge_commitlog::{BatchRole, EncodedBatch};
-use liftbridge_partition::{
-    BatchOrder, BatchRefusal, CheckedBatch, Handover, IfBadDelay, KafkaRefusal, Producer, Publish, PublishBatch,
-    PublishError, PublishOutcome, StreamPolicy, Writer, cost_bytes,
-};
+use liftbridge_partition::{BatchOrder, BatchRefusal, CheckedBatch, Handover, IfBadDelay, KafkaRefusal, Producer, Publish, PublishBatch, PublishError, PublishOutcome, StreamPolicy, Writer, cost_bytes};
 use liftbridge_transactions::Grants;
 use liftbridge_types::{AckPolicy, Codec, Header, Message, Offset, Stamp};
 use tokio::sync::oneshot;
@@ -205,7 +202,13 @@ impl BatchPublisher {
         } else if let Some((stamp, sender)) = stamp.zip(sender.as_ref()) {
             broker.node.await_stamp(SentStamp { stamp, sender, is_kafka: batch.is_verbatim() }).await?;
         }
+        if checked.writer() == Writer::Client && !is_transactional {
+            target.stream.policy.check_not_switching()?;
+        }
         target.admits(checked.writer(), *ack_policy)?;
+        // Other producers number their messages anew after a takeover, and a transaction must have all of its own.
+        let is_idempotent_kafka = batch.is_verbatim() && stamp.is_some() && !is_transactional;
+        let taken_over_at = if is_idempotent_kafka { self.taken_over_at() } else { None };
         broker.streams().resume_all(&target.stream).await;
         let for_others =
             (*tells_others && !is_transactional && !broker.node.others(target).are_none()).then(|| batch.clone());
@@ -217,13 +220,19 @@ impl BatchPublisher {
         let partition = &target.partition;
         let owner = stamp.and_then(|_| self.sender.clone());
         broker.publishing().count_ignored_delays(checked.ignored_delay_count());
-        let batch = PublishBatch { batch: checked, ack_policy: *ack_policy, stamp, owner, order: order.clone() };
+        let batch =
+            PublishBatch { batch: checked, ack_policy: *ack_policy, stamp, owner, taken_over_at, order: order.clone() };
         let handover =
             partition.enter().replica(Purpose::Publish, &broker.node.member)?.publish_batch(batch, reply, permit);
         if handover == Handover::Held {
             broker.publishing().resume_for_held(Arc::clone(partition)).await;
         }
         Ok(PublishedBatch { outcome, for_others })
+    }
+
+    fn taken_over_at(&self) -> Option<Offset> {
+        let state = self.broker.node.member.metadata.state();
+        state.links().gaps(self.target.stream.name.as_str(), self.target.id).last().map(|gap| gap.end)
     }
 
     /// Hands the messages of a stored batch to everything else that listens on the subject of the partition. Call this

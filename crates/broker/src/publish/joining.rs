@@ -91,6 +91,11 @@ impl PublishCalls<'_> {
         if target.partition.is_readonly() {
             return Err(PublishError::Readonly { partition: target.id });
         }
+        // A producer that has moved here from another cluster would otherwise wait for a coordinator in vain.
+        let has_links = self.node.member.metadata.state().links().streams.contains_key(&target.stream.name);
+        if has_links && self.broker.transactions().stream().is_none() {
+            self.broker.transactions().make_stream().await?;
+        }
         let replica = self.certain_leader(target).await?;
         let ticket = replica.joins().ticket();
         let join = JoinTransaction {

@@ -7,9 +7,7 @@ use std::time::Duration;
 
 use liftbridge_auth::{Authorized, Owner};
 use liftbridge_metadata_raft::Rejection;
-use liftbridge_partition::{
-    AdmissionPermit, Handover, MetadataUnavailable, Publish, PublishError, PublishReply, Writer,
-};
+use liftbridge_partition::{AdmissionPermit, Handover, MetadataUnavailable, Publish, PublishError, PublishReply};
 use liftbridge_types::{PartitionId, Subject};
 use tokio::time::Instant;
 
@@ -60,7 +58,7 @@ impl PublishCalls<'_> {
             Ok(target) => target,
             Err(refusal) => return reply.answer(Err(refusal)),
         };
-        if let Err(refusal) = target.admits(Writer::Client, request.ack_policy) {
+        if let Err(refusal) = target.admits_message(&request) {
             return reply.answer(Err(refusal));
         }
         let acks = inbox.and_then(|inbox| self.acks_to(inbox));
@@ -124,9 +122,7 @@ impl PublishCalls<'_> {
                 Ok(target) if target.partition.leading_replica().is_some() => {
                     let entering = target.partition.enter();
                     let replica = entering.replica(Purpose::PublishForwarded, &self.node.member);
-                    match replica
-                        .and_then(|replica| target.admits(Writer::Client, request.ack_policy).map(|()| replica))
-                    {
+                    match replica.and_then(|replica| target.admits_message(&request).map(|()| replica)) {
                         Ok(replica) => {
                             let handover = replica.publish(&mut [(request, reply)], &permit);
                             // The messages handed over hold their own part of the permit.

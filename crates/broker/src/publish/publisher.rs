@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use liftbridge_auth::Authorized;
-use liftbridge_partition::{Publish, PublishError, PublishReply, Writer};
+use liftbridge_partition::{Publish, PublishError, PublishReply};
 use liftbridge_types::{ProducerEpoch, ProducerId};
 use tokio::task::JoinHandle;
 
@@ -111,7 +111,7 @@ impl Publisher {
             self.others = self.broker.node.others(target);
             self.checker = SchemaChecker::of(&self.broker, &target.stream, request.owner());
         }
-        if let Err(refusal) = target.admits(Writer::Client, request.request().ack_policy) {
+        if let Err(refusal) = target.admits_message(request.request()) {
             return refuse(reply, refusal);
         }
         // A message goes alone if its partition is paused, if other streams get it too, or if it resumes other

@@ -241,9 +241,6 @@ impl QueueCalls<'_> {
 
     /// Adds the queue's own streams that do not exist.
     fn plan_streams(self, plan: &mut QueuePlan) -> Result<(), QueueError> {
-        let names = plan.after.streams.keys().map(StreamName::as_str);
-        let is_encrypted = names.filter_map(|it| self.node.replicas.streams.get(it)).any(|it| it.settings.encryption);
-        let replication_factor = self.replication_factor_for(&plan.after);
         let reports = plan.after.settings().reports.then(|| failed_stream(plan.after.name.as_str()));
         for text in plan.targets.iter().chain(&reports) {
             let name = stream_name(text)?;
@@ -251,39 +248,41 @@ impl QueueCalls<'_> {
             if is_for_reports {
                 let stream =
                     QueuedStream { generation: 0, stream_id: liftbridge_types::StreamId::new(0), starts: Vec::new() };
-                plan.after.streams.entry(name.clone()).or_insert(stream);
+                plan.after.streams.entry(name).or_insert(stream);
             }
             if self.broker.agreed(text).is_some() || text.starts_with("__") && !is_for_reports {
                 continue;
             }
-            let mut overrides = SettingOverrides {
-                retention_max_age: Some(RETENTION),
-                // A new leader repeats the copies that were under way. The window drops those duplicates.
-                duplicate_window: Some(DUPLICATE_WINDOW),
-                // Without a sync, a power cut could lose a copy whose message is already saved as done.
-                sync: Some(SyncPolicy::Commit),
-                // Compaction would let a copy replace an earlier one with the same key.
-                compact_enabled: Some(false),
-                optimistic_concurrency_control: Some(false),
-                encryption: is_encrypted.then_some(true),
-                ..SettingOverrides::default()
-            };
-            // Publishers on NATS send reports, too. Only the server writes to the other streams.
-            if !is_for_reports {
-                overrides.topic_configs.set(TopicConfigs::LISTENS, "false");
-            }
-            let subject =
-                Subject::new(text).map_err(|error| invalid(format_args!("`{text}` is no subject: {error}")))?;
-            plan.missing.push(CreateStream {
-                name,
-                subject,
-                group: None,
-                partitions: 1,
-                replication_factor,
-                overrides,
-            });
+            plan.missing.push(self.own_stream_request(&plan.after, text)?);
         }
         Ok(())
+    }
+
+    /// The request that creates one of the queue's own streams.
+    pub(super) fn own_stream_request(self, queue: &Queue, text: &str) -> Result<CreateStream, QueueError> {
+        let name = stream_name(text)?;
+        let names = queue.streams.keys().map(StreamName::as_str);
+        let is_encrypted = names.filter_map(|it| self.node.replicas.streams.get(it)).any(|it| it.settings.encryption);
+        let is_for_reports = queue.settings().reports && queue.streams.contains_key(text);
+        let mut overrides = SettingOverrides {
+            retention_max_age: Some(RETENTION),
+            // A new leader repeats the copies that were under way. The window drops those duplicates.
+            duplicate_window: Some(DUPLICATE_WINDOW),
+            // Without a sync, a power cut could lose a copy whose message is already saved as done.
+            sync: Some(SyncPolicy::Commit),
+            // Compaction would let a copy replace an earlier one with the same key.
+            compact_enabled: Some(false),
+            optimistic_concurrency_control: Some(false),
+            encryption: is_encrypted.then_some(true),
+            ..SettingOverrides::default()
+        };
+        // Publishers on NATS send reports, too. Only the server writes to the other streams.
+        if !is_for_reports {
+            overrides.topic_configs.set(TopicConfigs::LISTENS, "false");
+        }
+        let subject = Subject::new(text).map_err(|error| invalid(format_args!("`{text}` is no subject: {error}")))?;
+        let replication_factor = self.replication_factor_for(queue);
+        Ok(CreateStream { name, subject, group: None, partitions: 1, replication_factor, overrides })
     }
 
     /// Makes a missing stream of a plan. Another client may have been faster.

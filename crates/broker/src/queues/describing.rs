@@ -2,6 +2,7 @@
 //! newer one.
 
 mod measuring;
+mod positions;
 mod survey;
 
 use std::collections::BTreeSet;
@@ -63,6 +64,7 @@ impl QueueCalls<'_> {
         if queue.settings().is_paused {
             troubles.insert(format!("the queue is paused: `queues resume {}` lets it deliver again", queue.name));
         }
+        troubles.extend(self.mirror_troubles(&queue));
         troubles.extend(self.owner_trouble(&queue).await);
         troubles.extend(self.replica_troubles(&queue));
         let gone = queue.streams.keys().filter(|name| self.broker.agreed(name.as_str()).is_none());
@@ -92,6 +94,8 @@ impl QueueCalls<'_> {
             self.catch_up(&self.activate(&queue)).await;
         }
         let Some(active) = self.node.queues.get(queue) else { return LeaderProgress::default() };
+        // A switch that hears of no running job relies on it that none begins after this answer.
+        self.update_held_streams(&active);
         active.change(|inner| LeaderProgress {
             partitions: inner.dispatcher.progress(),
             workers: inner.dispatcher.worker_names().map(str::to_owned).collect(),

@@ -146,8 +146,9 @@ impl QueueCalls<'_> {
         let format =
             if self.broker.check_level(DELAYS_LEVEL).is_ok() { StateFormat::Level17 } else { StateFormat::Level13 };
         let confidential = self.confidential_streams(queue);
+        active.change(|inner| inner.follow(queue));
+        self.update_held_streams(active);
         let loaded = active.change(|inner| {
-            inner.follow(queue);
             inner.dispatcher.set_format(format);
             inner.dispatcher.set_confidential_streams(confidential);
             inner.drop_removed();

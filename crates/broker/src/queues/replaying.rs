@@ -196,6 +196,7 @@ impl QueueCalls<'_> {
 
     async fn discard_part(self, request: &ReadDeadLetters) -> Result<DeadLetters, QueueError> {
         let mut scan = self.scan(request, ScanPurpose::Mark).await?;
+        self.check_not_moved(&request.queue, &scan.found.letters)?;
         for letter in std::mem::take(&mut scan.found.letters) {
             if scan.waiting.remove(&letter.record.offset) {
                 scan.found.discarded_count += 1;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use liftbridge_auth::Action;
 use liftbridge_metadata_raft::Queue;
 use liftbridge_partition::{Publish, PublishError, PublishOutcome, PublishReply, Writer};
-use liftbridge_queues::retry_stream;
+use liftbridge_queues::{failed_stream, retry_stream};
 use liftbridge_types::{AckPolicy, Message, PartitionId, REPLY_HEADER, SUBJECT_HEADER, Subject, message_id};
 use thiserror::Error;
 use tokio::sync::oneshot;
@@ -27,6 +27,15 @@ const COPY_TIMEOUT: Duration = Duration::from_secs(10);
 pub fn targets_of(queue: &Queue) -> Vec<String> {
     let retries = queue.settings().reports.then(|| retry_stream(queue.name.as_str()));
     queue.settings().dead_letter.iter().map(ToString::to_string).chain(retries).collect()
+}
+
+/// The streams for the failed messages of a queue: its targets, and then that of the reports.
+pub fn own_streams_of(queue: &Queue) -> Vec<String> {
+    let mut names = targets_of(queue);
+    if queue.settings().reports {
+        names.push(failed_stream(queue.name.as_str()));
+    }
+    names
 }
 
 /// The dead letter stream that a new queue gets.
@@ -155,6 +164,7 @@ impl QueueCalls<'_> {
     ) -> Result<PendingCopy, CopyError> {
         // The right comes first, because the other refusals tell about the stream.
         on_behalf.check(Action::Publish, stream).map_err(CopyError::Refused)?;
+        self.make_missing_target(queue, stream).await.map_err(|error| CopyError::Refused(error.to_string()))?;
         self.check_target(queue, stream).map_err(CopyError::Refused)?;
         // A message often fails because it is malformed, so the queue's own dead letter stream takes it unchecked.
         let schemas =

@@ -40,6 +40,8 @@ pub(crate) enum Work {
     Trim(ReassignedPartitions),
     /// Tell the replicas which of their messages the archive has.
     ShowArchived(ReassignedPartitions),
+    /// Tell the replicas which offsets their readers do not get.
+    HideOffsets(ChangedPartitions),
     /// Pause the partitions, or resume them.
     SetPaused(ChangedPartitions, bool),
     /// Make the partitions read-only, or writable.
@@ -118,6 +120,7 @@ impl CommittedChanges {
             ClusterEvent::PartitionsReassigned(reassigned) => Work::Reassign(reassigned),
             ClusterEvent::PartitionTrimmed(trimmed) => Work::Trim(trimmed),
             ClusterEvent::PartitionsArchived(archived) => Work::ShowArchived(archived),
+            ClusterEvent::OffsetsHidden(partitions) => Work::HideOffsets(partitions),
             ClusterEvent::PartitionsPaused(partitions) => Work::SetPaused(partitions, true),
             ClusterEvent::PartitionsResumed(partitions) => Work::SetPaused(partitions, false),
             ClusterEvent::ReadonlyChanged { partitions, readonly } => Work::SetReadonly(partitions, readonly),

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use liftbridge_schemas::ResolvedSchema;
-use liftbridge_types::{Offset, SchemaName};
+use liftbridge_types::SchemaName;
 use tokio::time::Instant;
+
+use super::CopyVersion;
 
 /// Above this, the answers that were used longest ago are dropped, until a quarter is free.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -18,8 +20,8 @@ pub(crate) struct LookupCache {
     answers: BTreeMap<SchemaName, CacheEntry>,
     bytes: usize,
     use_count: u64,
-    /// The end of the own copy. Answers from before it are outdated.
-    pub(crate) end: Offset,
+    /// The version of the own copy. Answers from before it are outdated.
+    pub(crate) version: CopyVersion,
 }
 
 #[derive(Debug)]
@@ -29,8 +31,8 @@ pub(crate) struct CacheEntry {
     pub(crate) asked_at: Instant,
     /// When the last refresh has begun, which may have failed.
     pub(crate) refreshed_at: Instant,
-    /// The end of the copy that has given the answer.
-    end: Offset,
+    /// The version of the copy that has given the answer.
+    version: CopyVersion,
     /// The cache's `use_count` when the entry was last used.
     last_use: u64,
 }
@@ -44,22 +46,22 @@ impl CacheEntry {
 
 impl LookupCache {
     pub(crate) fn get(&mut self, name: &SchemaName) -> Option<&mut CacheEntry> {
-        let entry = self.answers.get_mut(name).filter(|entry| entry.end >= self.end)?;
+        let entry = self.answers.get_mut(name).filter(|entry| entry.version >= self.version)?;
         self.use_count += 1;
         entry.last_use = self.use_count;
         Some(entry)
     }
 
-    /// `end` is that of the copy which has given the answer.
+    /// `version` is that of the copy which has given the answer.
     pub(crate) fn insert(
         &mut self,
         name: SchemaName,
         found: Option<Arc<ResolvedSchema>>,
         asked_at: Instant,
-        end: Offset,
+        version: CopyVersion,
     ) {
         self.use_count += 1;
-        let entry = CacheEntry { found, asked_at, refreshed_at: asked_at, end, last_use: self.use_count };
+        let entry = CacheEntry { found, asked_at, refreshed_at: asked_at, version, last_use: self.use_count };
         self.bytes += entry.bytes();
         self.bytes -= self.answers.insert(name, entry).map_or(0, |before| before.bytes());
         if self.bytes > BYTES_MAX {

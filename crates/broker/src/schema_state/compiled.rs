@@ -39,6 +39,11 @@ impl CompiledSchemas {
         self.by_id.get(&id)?.schema.upgrade()
     }
 
+    /// For a registry that was replaced. Its ids may stand for other schemas now.
+    pub(crate) fn clear(&mut self) {
+        self.by_id.clear();
+    }
+
     /// Returns the schema to use. That is another one if two requests have compiled it at the same time.
     pub(crate) fn insert(&mut self, id: i32, schema: &Arc<Schema>, owner: Option<&Owner>) -> Result<Arc<Schema>, Full> {
         if let Some(known) = self.get(id) {

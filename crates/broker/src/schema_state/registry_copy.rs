@@ -8,7 +8,7 @@ use liftbridge_auth::Owner;
 use liftbridge_commitlog::Record;
 use liftbridge_coordinator::{Holdings, SharedTable};
 use liftbridge_schemas::Registry;
-use liftbridge_types::{Header, Message, Offset};
+use liftbridge_types::{Header, Message, Offset, StreamId};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
@@ -40,10 +40,19 @@ pub(crate) struct ReadRound {
     pub(crate) failure: Option<String>,
 }
 
+/// How far a copy has come. It never falls: offsets begin again after `links reset`, but in a stream with a higher id.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct CopyVersion {
+    stream_id: Option<StreamId>,
+    end: Offset,
+}
+
 /// What the records before `end` say.
 #[derive(Debug, Default)]
 pub(crate) struct AppliedRecords {
     pub(crate) registry: Arc<Registry>,
+    /// The stream that has the records. `None` before the first read.
+    pub(crate) stream_id: Option<StreamId>,
     pub(crate) end: Offset,
     /// Whether it has been at the end of the stream.
     pub(crate) is_loaded: bool,
@@ -58,6 +67,10 @@ struct Cost {
 }
 
 impl AppliedRecords {
+    pub(crate) fn version(&self) -> CopyVersion {
+        CopyVersion { stream_id: self.stream_id, end: self.end }
+    }
+
     pub(crate) fn apply(&mut self, Record { key, value, headers, .. }: &Record) {
         let key = key.as_deref().unwrap_or_default();
         Arc::make_mut(&mut self.registry).apply(key, value);

@@ -75,19 +75,53 @@ impl SchemaCalls<'_> {
     async fn run_round(self) {
         let copy = &self.node.schemas.copy;
         let number = copy.begun.fetch_add(1, Ordering::SeqCst) + 1;
-        let from = copy.followed.lock().end;
-        let failure = self.read_to_end(from, |fetched| self.take_in(fetched)).await.err();
+        let failure = self.read_on().await.err();
         copy.followed.lock().is_loaded |= failure.is_none();
         copy.ended.send_replace(ReadRound { number, failure });
     }
 
-    /// Gives the committed records from `next` on to `take`.
-    async fn read_to_end(self, mut next: Offset, mut take: impl FnMut(&Fetched)) -> Result<(), String> {
-        let stream = match self.broker.agreed(SCHEMAS.name) {
-            Some(stream) if self.check_internal().is_ok() => stream,
-            _ => return Err("it does not exist".to_owned()),
-        };
+    fn own_stream(self) -> Result<Arc<Stream>, String> {
+        match self.broker.agreed(SCHEMAS.name) {
+            Some(stream) if self.check_internal().is_ok() => Ok(stream),
+            _ => Err("it does not exist".to_owned()),
+        }
+    }
 
+    async fn read_on(self) -> Result<(), String> {
+        let state = &self.node.schemas;
+        let stream = self.own_stream()?;
+        let followed_id = *state.copy.followed.lock().stream_id.get_or_insert(stream.id);
+        if followed_id == stream.id {
+            let from = state.copy.followed.lock().end;
+            return self.read_to_end(&stream, from, |fetched| self.take_in(fetched)).await;
+        }
+
+        // `links reset` has replaced the stream. The old copy goes on serving until the link has brought records.
+        let anew = self.read_anew(&stream).await?;
+        if anew.end > Offset::ZERO || !stream.overrides.topic_configs.has_inflow() {
+            let mut followed = state.copy.followed.lock();
+            state.compiled.lock().clear();
+            state.cache.lock().version = anew.version();
+            *followed = anew;
+        }
+        Ok(())
+    }
+
+    async fn read_anew(self, stream: &Stream) -> Result<AppliedRecords, String> {
+        let mut anew = AppliedRecords::default();
+        self.read_to_end(stream, Offset::ZERO, |fetched| anew.take_in(fetched)).await?;
+        anew.stream_id = Some(stream.id);
+        anew.is_loaded = true;
+        Ok(anew)
+    }
+
+    /// Gives the committed records from `next` on to `take`.
+    async fn read_to_end(
+        self,
+        stream: &Stream,
+        mut next: Offset,
+        mut take: impl FnMut(&Fetched),
+    ) -> Result<(), String> {
         // The first answer sets the end, so that later changes cannot prolong the read.
         let mut end = None;
         while end.is_none_or(|end| next < end) {
@@ -115,19 +149,20 @@ impl SchemaCalls<'_> {
 
         // This outdates the cached answers. Otherwise a deleted version would go on passing checks.
         let mut cache = self.node.schemas.cache.lock();
-        cache.end = cache.end.max(followed.end);
+        cache.version = cache.version.max(followed.version());
     }
 
     /// Looks whether troubles have begun or ended.
     async fn review(self) {
         let state = &self.node.schemas;
-        if state.copy.followed.lock().registry.damage().is_some() {
-            // Another replica may have had the records.
-            let mut anew = AppliedRecords::default();
-            let is_read = self.read_to_end(Offset::ZERO, |fetched| anew.take_in(fetched)).await.is_ok();
+        let is_damaged = state.copy.followed.lock().registry.damage().is_some();
+        // Another replica may have had the records.
+        if is_damaged
+            && let Ok(stream) = self.own_stream()
+            && let Ok(anew) = self.read_anew(&stream).await
+        {
             let mut followed = state.copy.followed.lock();
-            if is_read && anew.registry.damage().is_none() && anew.end >= followed.end {
-                anew.is_loaded = true;
+            if anew.registry.damage().is_none() && anew.stream_id == followed.stream_id && anew.end >= followed.end {
                 *followed = anew;
             }
         }

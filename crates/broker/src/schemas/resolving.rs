@@ -7,12 +7,12 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, try_join_all};
 use liftbridge_auth::{Authorized, Owner};
 use liftbridge_schemas::{Bundle, Code, Deleted, LookupAnswer, RegistryError, ResolvedSchema, Schema, View};
-use liftbridge_types::{Offset, RegisteredSchema, SchemaDefinition, SchemaName};
+use liftbridge_types::{RegisteredSchema, SchemaDefinition, SchemaName};
 use metrics::Unit;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::broker::{Broker, SchemaCalls};
-use crate::schema_state::{Attempt, LastAttempt, Lookup, OutsideRegistry, RegistrySource, SchemaState};
+use crate::schema_state::{Attempt, CopyVersion, LastAttempt, Lookup, OutsideRegistry, RegistrySource, SchemaState};
 
 /// An outside registry is asked about one name at most once in this time.
 pub(super) const ASK_INTERVAL: Duration = Duration::from_secs(1);
@@ -47,7 +47,7 @@ pub(super) struct LookupRequest {
 /// This server's copy of the registry at one moment, with all subjects.
 struct Snapshot {
     view: View,
-    end: Offset,
+    version: CopyVersion,
     /// Whether this server has read `__schemas` to its end at least once.
     is_loaded: bool,
 }
@@ -167,7 +167,7 @@ impl<'a> SchemaCalls<'a> {
             timeout_at(deadline, self.catch_up()).await.map_err(|_| late())??;
         }
 
-        let Snapshot { view, end, .. } = self.node.schemas.snapshot();
+        let Snapshot { view, version, .. } = self.node.schemas.snapshot();
         // Holding a compiled schema makes sure that it need not be compiled again on this thread.
         let compiled = view.schema(&name).map(|stored| self.node.schemas.compiled.lock().get(stored.id));
         let node = Arc::clone(self.node);
@@ -176,7 +176,7 @@ impl<'a> SchemaCalls<'a> {
         // The job itself keeps the answer. So a client that has timed out finds it at its next try.
         let find = move || {
             let found = node.schemas.find_in(&view, &name, compiler.as_ref())?;
-            node.schemas.cache.lock().insert(name, found.clone(), asked_at, end);
+            node.schemas.cache.lock().insert(name, found.clone(), asked_at, version);
             Ok(LookupAnswer { found, is_fresh })
         };
         match &compiled {
@@ -226,7 +226,7 @@ impl<'a> SchemaCalls<'a> {
         let began = Instant::now();
         let result = self.load_outside(&name, owner).await;
         if let Ok(found) = &result {
-            self.node.schemas.cache.lock().insert(name, found.clone(), began, Offset::ZERO);
+            self.node.schemas.cache.lock().insert(name, found.clone(), began, CopyVersion::default());
         }
         // After a failure, the next try waits from its end.
         *last = Some(Attempt { began: if result.is_ok() { began } else { Instant::now() }, result: result.clone() });
@@ -264,7 +264,7 @@ impl SchemaState {
     fn snapshot(&self) -> Snapshot {
         let followed = self.copy.followed.lock();
         let view = View::new(Arc::clone(&followed.registry), |_| true);
-        Snapshot { view, end: followed.end, is_loaded: followed.is_loaded }
+        Snapshot { view, version: followed.version(), is_loaded: followed.is_loaded }
     }
 
     /// A schema of the cluster's own registry. This takes long unless it is compiled already.

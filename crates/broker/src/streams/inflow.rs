@@ -3,6 +3,7 @@
 use std::fmt;
 
 use liftbridge_metadata_raft::Stream;
+use liftbridge_partition::SwitchPhase;
 use liftbridge_types::{ArchiveId, StreamId, TopicConfigs};
 
 /// Why the servers write to a stream.
@@ -14,7 +15,7 @@ pub(crate) enum Inflow {
     Copy,
     /// An import sends it batches.
     Import,
-    /// It mirrors a stream of another cluster. Its stored text is `link SOURCE`.
+    /// It mirrors a stream of another cluster. Its stored text is `link [PHASE] SOURCE`.
     Link,
     /// It is a fixed state of another stream.
     Pinned,
@@ -34,8 +35,11 @@ impl Inflow {
     }
 
     /// The stored text for a mirror of `source`. [`source_of_mirror`] reads it.
-    pub(crate) fn text_of_mirror(source: &str) -> String {
-        format!("{} {source}", Self::Link)
+    pub(crate) fn text_of_mirror(source: &str, phase: Option<SwitchPhase>) -> String {
+        match phase {
+            Some(phase) => format!("{} {} {source}", Self::Link, phase.word()),
+            None => format!("{} {source}", Self::Link),
+        }
     }
 
     pub(crate) fn is_mount(self) -> bool {
@@ -59,7 +63,8 @@ impl fmt::Display for Inflow {
 
 /// The source of a mirror, for people.
 pub(super) fn source_of_mirror(configs: &TopicConfigs) -> Option<String> {
-    Some(configs.get::<String>(TopicConfigs::INFLOW)?.strip_prefix("link ")?.to_owned())
+    let before_source = Inflow::text_of_mirror("", SwitchPhase::of(configs));
+    Some(configs.get::<String>(TopicConfigs::INFLOW)?.strip_prefix(&before_source)?.to_owned())
 }
 
 /// Whether the restore of the stream is under way, or was interrupted. The stream has never taken a publish, and may

@@ -146,7 +146,7 @@ impl LocalReplicas {
         route: &Arc<PartitionRoute>,
         agreed: &AgreedPartition,
     ) -> Arc<Partition> {
-        self.host.open(PartitionSpec {
+        let replica = self.host.open(PartitionSpec {
             route: Arc::clone(route),
             directory: directories::of_partition(stream.id, &stream.name, route.partition),
             stream_id: stream.id,
@@ -157,7 +157,16 @@ impl LocalReplicas {
             archived: agreed.archived(),
             readonly: agreed.readonly,
             paused: agreed.paused,
-        })
+        });
+        self.hide_offsets(&replica);
+        replica
+    }
+
+    /// Tells a replica which offsets the metadata hides from its readers.
+    pub(crate) fn hide_offsets(&self, replica: &Partition) {
+        let route = replica.route();
+        let hidden = self.member.metadata.state().links().hidden(route.stream.as_str(), route.partition).to_vec();
+        replica.published_state().set_hidden(hidden);
     }
 
     /// The committed state of a partition of this stream, as the replication core needs it.

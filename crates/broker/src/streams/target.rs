@@ -30,6 +30,14 @@ impl Target {
         })
     }
 
+    /// The same for a publisher's message, which may come again during a switch.
+    pub(crate) fn admits_message(&self, request: &Publish) -> Result<(), PublishError> {
+        if !request.is_transactional {
+            self.stream.policy.check_not_switching()?;
+        }
+        self.admits(Writer::Client, request.ack_policy)
+    }
+
     /// Whether a message is for this stream and partition.
     pub(crate) fn is_of(&self, request: &Publish) -> bool {
         self.id.to_wire() == request.partition && self.stream.name.as_str() == &*request.stream

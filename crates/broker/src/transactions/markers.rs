@@ -1,13 +1,13 @@
 //! The second phase: a coordinator sends each decision to the leaders, until all of them have committed its marker.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use liftbridge_coordinator::Shard;
 use liftbridge_transactions::{Coordinator, Ending, Marker, Participant, Woken};
-use liftbridge_types::{BrokerId, PartitionId};
+use liftbridge_types::{BrokerId, PartitionId, StreamId};
 use tokio::task::JoinSet;
 
 use crate::broker::TransactionCalls;
@@ -41,9 +41,10 @@ async fn send_markers(node: Weak<Node>, shard: Arc<Shard<Coordinator>>) {
 }
 
 async fn complete(node: Weak<Node>, shard: Arc<Shard<Coordinator>>, Ending { marker, mut participants }: Ending) {
+    let streams = participants.iter().map(|participant| participant.stream).collect();
     let mut pause = PAUSE_MIN;
     while let Some(node) = node.upgrade() {
-        participants = node.send_marker(marker, participants).await;
+        participants = node.send_marker(marker, participants, &streams).await;
         drop(node);
         if participants.is_empty()
             && let Ok((is_news, _)) = shard.apply(|it| it.complete(&marker)).await
@@ -57,18 +58,23 @@ async fn complete(node: Weak<Node>, shard: Arc<Shard<Coordinator>>, Ending { mar
 
 impl Node {
     /// Returns the participants that may still lack the marker.
-    async fn send_marker(&self, marker: Marker, participants: Vec<Participant>) -> Vec<Participant> {
+    async fn send_marker(
+        &self,
+        marker: Marker,
+        participants: Vec<Participant>,
+        streams: &BTreeSet<StreamId>,
+    ) -> Vec<Participant> {
         let (mut by_leader, mut missing) = (BTreeMap::<BrokerId, Vec<_>>::new(), Vec::new());
         for participant in participants {
             let stream = self.replicas.streams.get_by_id(participant.stream);
             match stream.and_then(|stream| stream.partition(participant.partition)?.leader()) {
                 Some(leader) => by_leader.entry(leader).or_default().push(participant),
-                None if self.is_deleted(participant) => {}
+                None if self.is_stream_deleted(participant.stream) => {}
                 None => missing.push(participant),
             }
         }
         let calls = by_leader.into_iter().map(|(leader, participants)| async move {
-            let call = WriteMarkers { marker, participants: participants.clone() };
+            let call = WriteMarkers { marker, participants: participants.clone(), streams: streams.clone() };
             self.member.ask(&leader, call).await.unwrap_or(participants)
         });
         missing.extend(join_all(calls).await.into_iter().flatten());
@@ -76,7 +82,7 @@ impl Node {
     }
 
     /// The id of a stream is the index of its creation, so a stream that is merely new here does not count.
-    fn is_deleted(&self, Participant { stream, .. }: Participant) -> bool {
+    pub(crate) fn is_stream_deleted(&self, stream: StreamId) -> bool {
         self.member.agreement.carried_out().get() >= stream.get()
             && !self.member.metadata.state().streams().iter().any(|agreed| agreed.id == stream)
     }

@@ -106,7 +106,7 @@ impl TransactionCalls<'_> {
             let outcome_of =
                 self.node.ask_coordinator(partition_of_id(producer.id), AskOutcome { producer, participant });
             let Some(marker) = outcome_of.await? else { return Ok(false) };
-            self.write_marker(participant, marker).await.map(|()| true)
+            self.write_marker(participant, marker, None).await.map(|()| true)
         };
         if let Ok(Ok(true)) = tokio::time::timeout(TIMEOUT, repairing).await {
             tracing::info!(stream_id = %participant.stream, partition = %participant.partition, producer = %producer.id,

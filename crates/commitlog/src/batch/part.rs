@@ -59,6 +59,22 @@ impl Batch {
         })
     }
 
+    /// The batch without the records in these ranges. It still covers their offsets.
+    ///
+    /// # Errors
+    /// When a record is malformed although the checksums match.
+    pub fn without_ranges(&self, gone: &[Range<Offset>]) -> Result<Self, BatchError> {
+        let whole = self.header.base_offset..self.header.end_offset();
+        let overlaps = |range: &Range<Offset>| range.start.max(whole.start) < range.end.min(whole.end);
+        if self.header.record_count == 0 || !gone.iter().any(overlaps) {
+            return Ok(self.clone());
+        }
+        if gone.iter().any(|range| range.start <= whole.start && whole.end <= range.end) {
+            return Ok(self.emptied());
+        }
+        self.rewritten(&whole, |offset| !gone.iter().any(|range| range.contains(&offset)))
+    }
+
     /// A batch that covers `part` of the offsets of this one, with the records that stay. Our own records are not
     /// compressed again.
     fn rewritten(&self, part: &Range<Offset>, mut stays: impl FnMut(Offset) -> bool) -> Result<Self, BatchError> {
@@ -133,6 +149,16 @@ mod tests {
             let header = part.header();
             assert_eq!(header.base_offset..header.end_offset(), offsets(start, end));
             assert_eq!((header.stable_end, header.high_watermark), (Some(Offset::new(90)), Some(Offset::new(80))));
+        }
+    }
+
+    #[test]
+    fn a_batch_without_ranges_keeps_exactly_the_other_records() {
+        for (start, end) in (99..112).flat_map(|start| (start..112).map(move |end| (start, end))) {
+            let rest = batch().without_ranges(&[offsets(0, 1), offsets(start, end)]).unwrap();
+            let expected = (100..110).filter(|offset| !(start..end).contains(offset));
+            assert!(rest.records().map(|record| record.unwrap().offset.get()).eq(expected), "{start}..{end}");
+            assert_eq!(rest.header().base_offset..rest.header().end_offset(), offsets(100, 110));
         }
     }
 

@@ -11,6 +11,7 @@ use liftbridge_types::Offset;
 
 use super::record::{Cursor, Pending, owner_in};
 use crate::copies::is_copy;
+use crate::outputs::OutputIds;
 
 /// The most memory that the cursors of one partition may take. One owner gets half of it at most.
 const INDEX_BYTES_MAX: u64 = 256 * 1024 * 1024;
@@ -23,6 +24,8 @@ pub(super) struct CursorIndex {
     cursors: HashMap<Box<[u8]>, Entry>,
     /// Each of them has an entry, too.
     pub(super) pending: BTreeMap<Bytes, Pending>,
+    /// Apart from the entries, because most cursors have none.
+    outputs: BTreeMap<Box<[u8]>, OutputIds>,
     holdings: Holdings,
     /// Some records before this offset are damaged. 0 = none.
     damaged_end: Offset,
@@ -45,8 +48,10 @@ impl CursorIndex {
     /// Takes in the next record.
     pub(super) fn take_in(&mut self, record: &Record) {
         let Some(key) = &record.key else { return };
-        let former = self.cursors.remove(&key[..]);
-        former.iter().for_each(|former| self.holdings.remove(former.owner.as_ref(), bytes_of(key)));
+        if let Some(former) = self.cursors.remove(&key[..]) {
+            self.holdings.remove(former.owner.as_ref(), self.bytes_with_outputs(key));
+            self.outputs.remove(&key[..]);
+        }
         let (cursor, pending) = (Cursor::decode(&record.value), Pending::in_headers(&record.headers));
         self.pending.remove(key);
         self.pending.extend(pending.map(|pending| (Bytes::copy_from_slice(key), pending)));
@@ -54,7 +59,11 @@ impl CursorIndex {
         // damage.
         if cursor.is_some() || pending.is_some() || self.damaged_end > Offset::ZERO {
             let owner = owner_in(&record.headers).map(|owner| self.holdings.shared(owner));
-            self.holdings.add(owner.as_ref(), bytes_of(key));
+            let outputs = OutputIds::in_headers(&record.headers);
+            if outputs != OutputIds::default() {
+                self.outputs.insert(key[..].into(), outputs);
+            }
+            self.holdings.add(owner.as_ref(), self.bytes_with_outputs(key));
             self.cursors
                 .insert(key[..].into(), Entry { owner, at: record.offset, cursor, is_copy: is_copy(&record.headers) });
         }
@@ -78,6 +87,14 @@ impl CursorIndex {
 
     pub(super) fn is_copy(&self, key: &[u8]) -> bool {
         self.cursors.get(key).is_some_and(|entry| entry.is_copy)
+    }
+
+    pub(super) fn outputs(&self, key: &[u8]) -> OutputIds {
+        self.outputs.get(key).cloned().unwrap_or_default()
+    }
+
+    fn bytes_with_outputs(&self, key: &[u8]) -> u64 {
+        bytes_of(key) + self.outputs.get(key).map_or(0, |outputs| bytes_of(key) + outputs.heap_bytes() as u64)
     }
 
     /// The keys of all cursors that have a position.

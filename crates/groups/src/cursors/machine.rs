@@ -26,6 +26,7 @@ use super::replaying::{ConnectionId, Replaying};
 use super::requests::{CursorName, PartitionExtent, PositionCorrection, SetCursor};
 use crate::copies::{copy_header, is_copy};
 use crate::members::GroupReader;
+use crate::outputs::OutputIds;
 use crate::pending::{KeepsPositions, Transaction};
 
 /// The cursors of one partition.
@@ -40,12 +41,13 @@ pub struct Cursors {
 }
 
 /// What one record says.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct Value {
     /// `None` = deleted.
     cursor: Option<Cursor>,
     pending: Option<Pending>,
     is_copy: bool,
+    outputs: OutputIds,
 }
 
 /// A committed cursor, for a link.
@@ -53,8 +55,12 @@ struct Value {
 pub struct KeptCursor {
     /// Its name.
     pub name: CursorName,
-    /// Its position.
-    pub position: i64,
+    /// Its position. `None` if it has only a pending one.
+    pub position: Option<i64>,
+    /// The outputs of the position.
+    pub outputs: OutputIds,
+    /// The transaction of its pending position.
+    pub open_transaction: Option<Transaction>,
     /// Whether a link or a restore has stored the position.
     pub is_copy: bool,
 }
@@ -90,7 +96,8 @@ impl Machine for Cursors {
         self.unwritten = waiting
             .filter_map(|record| {
                 let (cursor, pending) = (Cursor::decode(&record.value), Pending::in_headers(&record.headers));
-                Some((record.key.clone()?, Value { cursor, pending, is_copy: is_copy(&record.headers) }))
+                let outputs = OutputIds::in_headers(&record.headers);
+                Some((record.key.clone()?, Value { cursor, pending, is_copy: is_copy(&record.headers), outputs }))
             })
             .collect();
     }
@@ -110,14 +117,19 @@ impl KeepsPositions for Cursors {
         self.committed.pending.values().map(|pending| pending.transaction).collect()
     }
 
-    fn end_transaction(&mut self, marker: &Marker) {
+    fn end_transaction(&mut self, marker: &Marker, written: &OutputIds, is_deleted: impl Fn(StreamId) -> bool) {
         let ended = self.committed.pending.keys().chain(self.unwritten.keys()).filter_map(|key| {
             let Pending { transaction, cursor } = self.pending(key)?;
             let commits = transaction.outcome_by(marker)? == Outcome::Commit;
-            Some((key.clone(), if commits { cursor } else { self.newest(key).ok()? }))
+            let cursor = if commits { cursor } else { self.newest(key).ok()? };
+            let mut outputs = self.outputs_for(key, cursor);
+            if commits && cursor.is_some() {
+                outputs = outputs.with(written, &is_deleted);
+            }
+            Some((key.clone(), Value { cursor, pending: None, is_copy: false, outputs }))
         });
-        for (key, cursor) in BTreeMap::from_iter(ended) {
-            self.write(key, Value { cursor, pending: None, is_copy: false }, None);
+        for (key, value) in BTreeMap::from_iter(ended) {
+            self.write(key, value, None);
         }
     }
 }
@@ -146,6 +158,15 @@ impl Cursors {
         self.unwritten.get(key).map_or_else(|| self.committed.is_copy(key), |value| value.is_copy)
     }
 
+    /// The outputs that the next position of a cursor inherits. They end with the cursor, and with its stream.
+    fn outputs_for(&self, key: &Bytes, next: Option<Cursor>) -> OutputIds {
+        let Some(next) = next else { return OutputIds::default() };
+        if matches!(self.newest(key), Ok(Some(present)) if !present.is_of(next.stream)) {
+            return OutputIds::default();
+        }
+        self.unwritten.get(key).map_or_else(|| self.committed.outputs(key), |value| value.outputs.clone())
+    }
+
     /// While a position is pending, only its producer uses the cursor. A member that began at the position before would
     /// repeat work that is about to be committed.
     fn check_turn(&self, key: &Bytes, own: Option<Transaction>) -> Result<(), CursorError> {
@@ -169,6 +190,7 @@ impl Cursors {
         let owner = self.committed.owner_of(&key).or(client);
         let mut record = message(key.clone(), value.cursor.map(Cursor::encode).unwrap_or_default(), owner);
         record.headers.extend(value.pending.map(Pending::header).into_iter().chain(value.is_copy.then(copy_header)));
+        record.headers.extend(value.outputs.header());
         self.effects.records.push(record);
         self.unwritten.insert(key, value);
     }
@@ -236,11 +258,24 @@ impl Cursors {
 
     /// All cursors in the streams that `id_of` finds, those of groups too.
     pub fn in_streams(&self, id_of: impl Fn(&str) -> Option<StreamId>) -> impl Iterator<Item = KeptCursor> {
-        self.committed.entries().filter_map(move |(key, stored)| {
+        let only_pending = self.committed.pending.keys().filter(|key| self.committed.find(key) == Ok(None));
+        let placed = self.committed.entries().map(|(key, stored)| (key, Some(stored)));
+        placed.chain(only_pending.map(|key| (&key[..], None))).filter_map(move |(key, stored)| {
             let (cursor, stream, partition) = super::record::parts_of(key)?;
-            let name = || CursorName { cursor: cursor.to_owned(), stream: stream.to_owned(), partition };
-            let kept = || KeptCursor { name: name(), position: stored.position, is_copy: self.committed.is_copy(key) };
-            stored.is_of(Some(id_of(stream)?)).then(kept)
+            let stream_id = id_of(stream)?;
+            let counts = |cursor: &Cursor| cursor.is_of(Some(stream_id));
+            let stored = stored.filter(counts);
+            let pending = self.committed.pending.get(key).filter(|pending| pending.cursor.as_ref().is_none_or(counts));
+            if stored.is_none() && pending.is_none() {
+                return None;
+            }
+            Some(KeptCursor {
+                name: CursorName { cursor: cursor.to_owned(), stream: stream.to_owned(), partition },
+                position: stored.map(|stored| stored.position),
+                outputs: if stored.is_some() { self.committed.outputs(key) } else { OutputIds::default() },
+                open_transaction: pending.map(|pending| pending.transaction),
+                is_copy: self.committed.is_copy(key),
+            })
         })
     }
 
@@ -271,7 +306,7 @@ impl Cursors {
         let stored = found.ok().flatten();
         let present = stored.filter(|cursor| cursor.is_of(context.stream));
         let (was_copy, is_copy) = (self.is_copy(&key), copy.is_some());
-        if present.is_some() && !was_copy && copy.is_some_and(|copy| !copy.replaces_own) {
+        if present.is_some() && !was_copy && copy.as_ref().is_some_and(|copy| !copy.terms.replaces_own) {
             return Ok(());
         }
         let next = match group_of_cursor(&name.cursor) {
@@ -288,19 +323,21 @@ impl Cursors {
             let cursor = found.map_err(|_| CursorError::DataLoss { partition: self.partition })?;
             let next = group_position::in_transaction(set, present, next, context)?;
             let pending = Some(Pending { transaction, cursor: Some(next).filter(|_| *position != -1) });
-            return self.store(key, Value { cursor, pending, is_copy }, owner.as_ref());
+            let outputs = self.outputs_for(&key, cursor);
+            return self.store(key, Value { cursor, pending, is_copy, outputs }, owner.as_ref());
         }
-        let is_there =
-            |next: &Cursor| present.is_some_and(|at| (at.position, at.replay) == (next.position, next.replay));
-        let Some(next) = next.filter(|next| !is_there(next) || was_copy != is_copy) else { return Ok(()) };
-        if *position == -1 && is_nowhere {
+        let Some(next) = next else { return Ok(()) };
+        let cursor = Some(next).filter(|_| *position != -1);
+        let inherited = self.outputs_for(&key, cursor);
+        let outputs = match copy {
+            Some(copy) if cursor.is_some() => inherited.clone().with_copied(&copy.outputs),
+            _ => inherited.clone(),
+        };
+        let is_there = present.is_some_and(|at| at.position == next.position && at.replay == next.replay);
+        if (is_there && was_copy == is_copy && outputs == inherited) || (cursor.is_none() && is_nowhere) {
             return Ok(());
         }
-        self.store(
-            key.clone(),
-            Value { cursor: Some(next).filter(|_| *position != -1), pending: None, is_copy },
-            owner.as_ref(),
-        )?;
+        self.store(key.clone(), Value { cursor, pending: None, is_copy, outputs }, owner.as_ref())?;
         match connection_id.as_ref().filter(|_| next.replay.is_some_and(|replay| !replay.begins)) {
             Some(connection_id) => self.replaying.note_committed(&key, connection_id),
             None => self.replaying.forget(&key),
@@ -328,11 +365,9 @@ impl Cursors {
             None => (position_before(goes_on_at), None),
         };
         let replay = replay.map(|replay| Replay { begins: false, ..replay });
-        self.store(
-            key,
-            Value { cursor: Some(Cursor { position, stream: Some(stream), replay }), pending: None, is_copy: false },
-            owner.as_ref(),
-        )?;
+        let cursor = Some(Cursor { position, stream: Some(stream), replay });
+        let outputs = self.outputs_for(&key, cursor);
+        self.store(key, Value { cursor, pending: None, is_copy: false, outputs }, owner.as_ref())?;
         Ok(next_behind(position))
     }
 }

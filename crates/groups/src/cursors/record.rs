@@ -9,6 +9,7 @@
 //! header: owner: "user:ada"                      whose share the cursor takes; earlier releases pass over it
 //! header: pending: | producer (u64) | epoch (u16) | serial (u64) | the value if that transaction commits |
 //! header: copy, empty                            a link or a restore has stored the position
+//! header: outputs                                see `outputs`
 //! ```
 //!
 //! The id of the stream is stored because a position in a deleted stream means nothing in a new stream of that

@@ -9,7 +9,7 @@ use liftbridge_types::{GroupId, Offset, PartitionId, StreamId, group_of_cursor};
 
 use super::record::{clients_key, key, partition_of};
 use super::replaying::ConnectionId;
-use crate::PositionCopy;
+use crate::CopiedPosition;
 use crate::members::GroupReader;
 
 /// The longest name of a cursor, and of the stream in which it is a position. A group's cursor includes the name of
@@ -99,7 +99,7 @@ pub struct SetCursor {
     /// With it, the position counts only if that transaction commits.
     pub transaction: Option<InTransaction>,
     /// Set if a link stores the position.
-    pub copy: Option<PositionCopy>,
+    pub copy: Option<CopiedPosition>,
 }
 
 /// The transaction of a position.

@@ -6,6 +6,7 @@ use super::group::{Group, Step};
 use super::owner_budget::{ENTRY_BYTES, Held, OwnerBudget};
 use super::record::{Committed, GroupRecord, KeptOffset, with_owners, with_pending};
 use crate::copies::copy_header;
+use crate::outputs::OutputIds;
 use crate::pending::Transaction;
 
 /// The most bytes of the text that a client stores with an offset. Kafka has the same limit.
@@ -40,7 +41,7 @@ impl Group {
             self.add_pending(place, committed, transaction, step)?;
         } else {
             let Held { owner, .. } = self.room_for_offset(&place, &committed, &mut step.room).ok_or(no_room)?;
-            self.store_offset(place, Some(KeptOffset { committed, is_copy: false, owner }), step);
+            self.store_offset(place, Some(KeptOffset::new(committed, owner)), step);
         }
         self.owner = itself.owner;
         Ok(())
@@ -59,11 +60,20 @@ impl Group {
     /// Sets or deletes an offset without any check, and drops the pending ones. Its retention begins now.
     pub(super) fn store_offset(&mut self, place: (String, i32), mut kept: Option<KeptOffset>, step: &mut Step<'_>) {
         if kept.is_some() || self.offsets.contains_key(&place) || self.is_pending(&place) {
-            kept.iter_mut().for_each(|kept| kept.committed.at = step.now);
+            if let Some(kept) = &mut kept {
+                kept.committed.at = step.now;
+                kept.outputs = self.outputs_for(&place, &kept.committed).with_copied(&kept.outputs);
+            }
             self.set_pending(&place, Vec::new());
             self.set_offset(place.clone(), kept);
             self.write_offset(place, step);
         }
+    }
+
+    /// The outputs that the next offset of a partition inherits. They end with its stream.
+    pub(super) fn outputs_for(&self, place: &(String, i32), next: &Committed) -> OutputIds {
+        let present = self.offsets.get(place).filter(|kept| kept.committed.stream_id == next.stream_id);
+        present.map(|kept| kept.outputs.clone()).unwrap_or_default()
     }
 
     /// Writes the offset of a partition, and its pending ones, as they are in memory.
@@ -72,6 +82,7 @@ impl Group {
         let record = GroupRecord::Offset(self.id.clone(), place, kept.map(|kept| kept.committed.clone())).encode();
         let mut record = with_pending(record, pending.map_or(&[], Vec::as_slice));
         record.headers.extend(kept.is_some_and(|kept| kept.is_copy).then(copy_header));
+        record.headers.extend(kept.and_then(|kept| kept.outputs.header()));
         step.effects.records.push(with_owners(record, kept.map(|kept| kept.owner.as_ref())));
     }
 
@@ -112,14 +123,14 @@ impl Group {
         self.offsets.insert(place, kept);
     }
 
-    pub(super) fn count_offset(&mut self, topic: &str, KeptOffset { committed, owner, .. }: &KeptOffset) {
-        self.offsets_held.add(owner.as_ref(), offset_bytes(topic, committed) as u64);
+    pub(super) fn count_offset(&mut self, topic: &str, KeptOffset { committed, owner, outputs, .. }: &KeptOffset) {
+        self.offsets_held.add(owner.as_ref(), (offset_bytes(topic, committed) + outputs.heap_bytes()) as u64);
         // A group that never had members has no record of its own.
         self.owner = self.owner.take().or_else(|| owner.clone());
         self.used_at = self.used_at.max(committed.at);
     }
 
-    pub(super) fn uncount_offset(&mut self, topic: &str, KeptOffset { committed, owner, .. }: &KeptOffset) {
-        self.offsets_held.remove(owner.as_ref(), offset_bytes(topic, committed) as u64);
+    pub(super) fn uncount_offset(&mut self, topic: &str, KeptOffset { committed, owner, outputs, .. }: &KeptOffset) {
+        self.offsets_held.remove(owner.as_ref(), (offset_bytes(topic, committed) + outputs.heap_bytes()) as u64);
     }
 }

@@ -1,5 +1,7 @@
 //! Kafka's groups for operators and restores.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::kafka_time;
 use liftbridge_coordinator::CoordinatorError;
@@ -13,8 +15,8 @@ use thiserror::Error;
 use super::group::{Group, Member};
 use super::record::{Committed, GroupRecord, KeptOffset};
 use super::state::{Groups, OffsetChange};
-use crate::PositionCopy;
 use crate::view::{GroupView, MemberView};
+use crate::{CopiedPosition, Transaction};
 
 /// A group of Kafka's clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -65,14 +67,14 @@ pub struct KafkaOffsetChanges {
 }
 
 /// Where offsets come from that no member has committed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OffsetSource {
     /// An operator moves the group.
     Operator,
     /// A backup. Its groups may have members, which wait for the offsets.
     Backup,
     /// A link copies them.
-    Link(PositionCopy),
+    Link(CopiedPosition),
 }
 
 /// The new offset of a group in one partition.
@@ -164,7 +166,7 @@ impl Groups {
         id_of: impl Fn(&str) -> Option<StreamId>,
     ) -> Result<(), KafkaGroupsError> {
         let changes = Vec::from_iter(changes.into_iter().map(OffsetChange::from));
-        let copy = match source {
+        let copy = match &source {
             OffsetSource::Operator => None,
             OffsetSource::Link(copy) => Some(copy),
             OffsetSource::Backup => {
@@ -210,6 +212,17 @@ impl Group {
             view.place(topic, *partition, kept.committed.offset);
         }
         KafkaGroup { view, ..self.summary() }
+    }
+
+    /// The transactions of its pending offsets, by the name of each stream that `id_of` finds.
+    pub fn transactions_in(&self, id_of: impl Fn(&str) -> Option<StreamId>) -> BTreeMap<&str, BTreeSet<Transaction>> {
+        let mut found = BTreeMap::<_, BTreeSet<_>>::new();
+        for ((topic, _), all) in &self.pending {
+            for pending in all.iter().filter(|pending| counts(topic, &pending.kept.committed, &id_of)) {
+                found.entry(topic.as_str()).or_default().insert(pending.transaction);
+            }
+        }
+        found
     }
 
     /// Its offsets in the streams that `id_of` finds.

@@ -5,11 +5,13 @@ use std::collections::BTreeSet;
 
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_partition::{Marker, Outcome};
+use liftbridge_types::StreamId;
 
 use super::group::{Group, Step};
 use super::offsets::offset_bytes;
 use super::owner_budget::Held;
 use super::record::{Committed, KeptOffset, PendingOffset};
+use crate::outputs::OutputIds;
 use crate::pending::Transaction;
 
 /// The most memory for the pending offsets of one partition. They share a record.
@@ -34,14 +36,20 @@ impl Group {
         }
         let before = own.first().map(|it| it.kept.held(&place.0)).unwrap_or_default();
         let Held { owner, .. } = step.room.resize(&before, bytes).ok_or(ErrorCode::INVALID_COMMIT_OFFSET_SIZE)?;
-        let kept = KeptOffset { committed: Committed { at: step.now, ..committed }, is_copy: false, owner };
+        let kept = KeptOffset::new(Committed { at: step.now, ..committed }, owner);
         others.push(PendingOffset { transaction, kept });
         self.set_pending(&place, others);
         self.write_offset(place, step);
         Ok(())
     }
 
-    pub(super) fn end_transaction(&mut self, marker: &Marker, step: &mut Step<'_>) {
+    pub(super) fn end_transaction(
+        &mut self,
+        marker: &Marker,
+        written: &OutputIds,
+        is_deleted: impl Fn(StreamId) -> bool,
+        step: &mut Step<'_>,
+    ) {
         let outcome = |pending: &PendingOffset| pending.transaction.outcome_by(marker);
         let ended = self.pending.iter().filter(|(_, all)| all.iter().any(|it| outcome(it).is_some()));
         for (place, all) in Vec::from_iter(ended.map(|(place, all)| (place.clone(), all.clone()))) {
@@ -50,7 +58,8 @@ impl Group {
                 match outcome(&pending) {
                     Some(Outcome::Commit) => {
                         left.clear();
-                        self.set_offset(place.clone(), Some(pending.kept));
+                        let outputs = self.outputs_for(&place, &pending.kept.committed).with(written, &is_deleted);
+                        self.set_offset(place.clone(), Some(KeptOffset { outputs, ..pending.kept }));
                     }
                     Some(_) => {}
                     None => left.push(pending),

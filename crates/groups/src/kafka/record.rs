@@ -8,6 +8,7 @@ use liftbridge_metadata_raft::Stream;
 use liftbridge_partition::Producer;
 use liftbridge_types::{Header, Message, ProducerEpoch, ProducerId, TIME_TO_LIVE_HEADER};
 
+use crate::outputs::OutputIds;
 use crate::pending::Transaction;
 
 /// Keys and values are written like flexible Kafka messages. A later release can add tagged fields.
@@ -213,7 +214,16 @@ pub struct KeptOffset {
     pub committed: Committed,
     /// Whether a link or a restore has stored it.
     pub is_copy: bool,
+    /// A pending offset has none: they come with its marker.
+    pub outputs: OutputIds,
     pub(super) owner: Option<Owner>,
+}
+
+impl KeptOffset {
+    /// One that a client has committed here.
+    pub(super) fn new(committed: Committed, owner: Option<Owner>) -> Self {
+        Self { committed, is_copy: false, outputs: OutputIds::default(), owner }
+    }
 }
 
 /// An offset that counts if its transaction commits.
@@ -248,7 +258,7 @@ pub(super) fn pending_in(headers: &[Header]) -> Result<Vec<PendingOffset>, Decod
         let id = ProducerId::new(producer_id.cast_unsigned()).ok()?;
         let epoch = ProducerEpoch::new(producer_epoch.cast_unsigned().into()).ok()?;
         let transaction = Transaction { producer: Producer { id, epoch }, serial: serial.cast_unsigned() };
-        Some(PendingOffset { transaction, kept: KeptOffset { committed, is_copy: false, owner: Owner::parse(&owner) } })
+        Some(PendingOffset { transaction, kept: KeptOffset::new(committed, Owner::parse(&owner)) })
     };
     Ok(Vec::<StoredPending>::decode(header.value.clone(), FORM)?.into_iter().filter_map(pending).collect())
 }

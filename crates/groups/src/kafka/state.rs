@@ -9,7 +9,7 @@ use liftbridge_coordinator::{Effects, Holdings, Machine, Millis, Refused, Shared
 use liftbridge_kafka_codec::messages::{heartbeat, join_group, sync_group};
 use liftbridge_kafka_codec::{DecodeError, ErrorCode};
 use liftbridge_partition::{JoinTicket, Joins, Marker};
-use liftbridge_types::{Header, ProducerId};
+use liftbridge_types::{Header, ProducerId, StreamId};
 
 use super::consumer::{Catalog, Consumer, Partition};
 use super::fencing::Committer;
@@ -18,7 +18,8 @@ use super::heartbeats::{ConsumerHeartbeat, HeartbeatResult};
 use super::owner_budget::{MEMORY, OwnerBudget};
 use super::record::{Committed, GroupRecord, KeptOffset, StoredEpoch, StoredGroup, owners_in, pending_in};
 use super::rules::GroupRules;
-use crate::copies::{PositionCopy, is_copy};
+use crate::copies::{CopiedPosition, is_copy};
+use crate::outputs::OutputIds;
 use crate::pending::{KeepsPositions, Transaction};
 
 /// How long a marker is remembered at least. An offset whose join takes longer may have to be sent again.
@@ -111,13 +112,13 @@ impl KeepsPositions for Groups {
         BTreeSet::from_iter(open).into_iter().copied().collect()
     }
 
-    fn end_transaction(&mut self, marker: &Marker) {
+    fn end_transaction(&mut self, marker: &Marker, outputs: &OutputIds, is_deleted: impl Fn(StreamId) -> bool) {
         // A late marker is refused here, but it still ends the offsets of its own transaction.
         let _ = self.joins.admit_marker(marker, false);
         let producer = marker.producer.id;
         let groups = self.producers.range((producer, String::new())..).take_while(|(it, _)| *it == producer);
         for (_, id) in Vec::from_iter(groups.cloned()) {
-            self.change(&id, |group, step| group.end_transaction(marker, step));
+            self.change(&id, |group, step| group.end_transaction(marker, outputs, &is_deleted, step));
         }
     }
 }
@@ -138,6 +139,7 @@ impl Groups {
                 let kept = committed.map(|committed| KeptOffset {
                     committed,
                     is_copy: is_copy(headers),
+                    outputs: OutputIds::in_headers(headers),
                     owner: owners.next().flatten(),
                 });
                 let group = &mut self.entry(&id).group;
@@ -252,7 +254,7 @@ impl Groups {
     /// Each gets an owner at its next commit.
     pub(super) fn store_offsets(&mut self, changes: Vec<OffsetChange>) {
         for OffsetChange { group, place, committed } in changes {
-            let kept = committed.map(|committed| KeptOffset { committed, is_copy: true, owner: None });
+            let kept = committed.map(|committed| KeptOffset { is_copy: true, ..KeptOffset::new(committed, None) });
             self.change(&group, |group, step| group.store_offset(place, kept, step));
         }
     }
@@ -262,7 +264,7 @@ impl Groups {
         &mut self,
         changes: Vec<OffsetChange>,
         owner: Option<&Owner>,
-        copy: Option<PositionCopy>,
+        copy: Option<&CopiedPosition>,
         counts: impl Fn(&str, &Committed) -> bool,
     ) -> Result<(), ErrorCode> {
         let (mut emptied, mut room, mut checked) = (BTreeSet::new(), self.room_of(owner), Vec::new());
@@ -275,7 +277,7 @@ impl Groups {
             }
             let is_own = |kept: &KeptOffset| !kept.is_copy && counts(&place.0, &kept.committed);
             let has_own = group.is_pending(&place) || group.offsets.get(&place).is_some_and(is_own);
-            if has_own && copy.is_some_and(|copy| !copy.replaces_own) {
+            if has_own && copy.is_some_and(|copy| !copy.terms.replaces_own) {
                 continue;
             }
             let Some(committed) = committed else {
@@ -289,7 +291,12 @@ impl Groups {
                 self.note_refusal(room);
                 return Err(ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
             };
-            checked.push((id, place, Some(KeptOffset { committed, is_copy: copy.is_some(), owner: held.owner })));
+            let outputs = copy.map(|copy| copy.outputs.clone()).unwrap_or_default();
+            checked.push((
+                id,
+                place,
+                Some(KeptOffset { committed, is_copy: copy.is_some(), outputs, owner: held.owner }),
+            ));
         }
         for (id, place, kept) in checked {
             self.change(&id, |group, step| group.store_offset(place, kept, step));

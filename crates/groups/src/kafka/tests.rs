@@ -15,7 +15,8 @@ use super::record::{Committed, GroupRecord};
 use super::rules::GroupRules;
 use super::state::{Groups, OffsetChange};
 use super::{Catalog, Committer, ConsumerHeartbeat, Partition, Topic};
-use crate::PositionCopy;
+use crate::outputs::tests::outputs;
+use crate::{CopiedPosition, PositionCopy};
 
 const GROUP: &str = "g";
 const SESSION_MS: i32 = 10_000;
@@ -291,7 +292,8 @@ fn a_copy_replaces_a_copy_and_leaves_a_commit_alone_also_after_a_restart() {
     for (copy, offset, kept) in
         [(careful, 1, 1), (careful, 2, 2), (None, 2, 2), (careful, 9, 2), (replacing, 9, 9), (careful, 7, 7)]
     {
-        groups.move_offsets(vec![offset_change("t", Some(offset))], None, copy, |_, _| true).unwrap();
+        let copy = copy.map(|terms| CopiedPosition { terms, outputs: outputs([]) });
+        groups.move_offsets(vec![offset_change("t", Some(offset))], None, copy.as_ref(), |_, _| true).unwrap();
         records.append(&mut groups.effects.records);
         groups = replayed(rules(), &records, 0);
         assert_eq!(Vec::from_iter(groups.get(GROUP).unwrap().offsets.values().map(|it| it.committed.offset)), [kept]);

@@ -16,7 +16,9 @@ use crate::supported_apis::SupportedApis;
 /// Older clients fail on a feature whose lowest version is 0.
 const SUPPORTED_FEATURES_VERSION: i16 = 4;
 
-pub(super) fn api_versions(Session { context, offer, .. }: &Session, request: &Request, version: i16) -> Response {
+pub(super) fn api_versions(session: &mut Session, request: &Request, version: i16) -> Response {
+    session.note_software(&request.client_software_name, &request.client_software_version);
+    let Session { context, offer, .. } = &*session;
     let is_other_cluster = request.cluster_id.as_ref().is_some_and(|id| *id != context.broker.cluster_id());
     let is_me = |node: &liftbridge_broker::KafkaNode| node.number == request.node_id && node.id == *context.broker.id();
     let error_code =

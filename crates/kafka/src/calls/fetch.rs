@@ -20,8 +20,11 @@ use tokio::time::{Instant, timeout_at};
 
 use super::fetch_racks::Rack;
 use super::list_offsets::{isolated, under_epoch};
+use crate::epochs::NO_EPOCH;
 use crate::failure::Failure;
+use crate::gaps::{past_gaps, shown_end};
 use crate::session::Client;
+use crate::topic_ids::TopicRole;
 
 /// The most bytes of batches in one response, apart from a single larger batch. Most clients ask for as much.
 const RESPONSE_BYTES_MAX: usize = 50 * 1024 * 1024;
@@ -91,7 +94,7 @@ pub(super) async fn fetch(client: &mut Client, mut request: Request, version: i1
                     true => reading.led_or_followed(admitted, name, number),
                     false => reading.led(admitted, name, number),
                 };
-                under_epoch(found, partition.current_leader_epoch)
+                under_epoch(client, found, partition.current_leader_epoch)
             });
             let reading = Reading::new(position, partition, &led);
             let sent_to = led.as_ref().ok().and_then(|led| rack.follower(client, led, reading.next));
@@ -113,7 +116,7 @@ pub(super) async fn fetch(client: &mut Client, mut request: Request, version: i1
                 names.get(reading.topic).and_then(|name| rack.leader_elsewhere(client, name, reading.index));
         }
         if let Some(topic) = responses.get_mut(reading.topic) {
-            topic.partitions.push(reading.into_data(led.as_ref(), version));
+            topic.partitions.push(reading.into_data(client, led.as_ref(), version));
         }
     }
     let delays = [client.fetched.settle(), client.requests.spend(1)];
@@ -199,7 +202,7 @@ async fn gather(
                 let is_allowed = led.readable_end() <= reading.next || may_read();
                 let before = reading.next;
                 let read = if is_allowed {
-                    reading.read(led, client.number, &mut gathered).await
+                    reading.read(client, led, &mut gathered).await
                 } else {
                     Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
                 };
@@ -253,6 +256,11 @@ fn marker_at_end_of(gap: &KafkaBatch) -> KafkaBatch {
     writer.finish(gap.end_offset() - 1, gap.leader_epoch, KafkaHead { is_control: true, ..KafkaHead::default() })
 }
 
+/// A batch that leads a consumer to `end`.
+fn empty_batch_before(end: Offset) -> KafkaBatch {
+    KafkaBatch::gap(kafka_offset(end) - 1, NO_EPOCH, 0)
+}
+
 fn size(bytes: i32) -> usize {
     bytes.try_into().unwrap_or_default()
 }
@@ -275,12 +283,38 @@ impl Reading {
         }
     }
 
-    async fn read(&mut self, led: &LedPartition, connection: u64, gathered: &mut Gathered) -> Result<(), ErrorCode> {
+    /// Whether there is anything to read. A consumer that has followed a failover is not out of range.
+    async fn has_more(&mut self, client: &Client, led: &LedPartition) -> Result<bool, ReadFailure> {
+        let (stream, partition) = led.id();
+        let status = led.status();
+        // The source may have given it what this mirror is yet to copy. After a takeover, it is in the gap.
+        if self.next > status.log_end
+            && i64::try_from(self.next.get()).is_ok()
+            && client.context.topic_ids.role(stream) == TopicRole::Mirror
+        {
+            return if led.is_still_led() { Ok(false) } else { Err(SubscribeError::NotLeader.into()) };
+        }
+        // It has missed no message if retention has only removed the gap at which it waited.
+        if self.next < status.log_start
+            && past_gaps(&client.broker().kafka().gaps(stream, partition), self.next) >= status.log_start
+        {
+            self.next = status.log_start;
+            self.gap = Some(empty_batch_before(self.next));
+        }
+        led.has_more(self.next).await
+    }
+
+    async fn read(&mut self, client: &Client, led: &LedPartition, gathered: &mut Gathered) -> Result<(), ErrorCode> {
         self.waits_for_archive = false;
-        if !led.has_more(self.next).await.map_err(Failure::from)? || self.room == 0 || gathered.room == 0 {
+        if !self.has_more(client, led).await.map_err(Failure::from)? || self.room == 0 || gathered.room == 0 {
             return Ok(());
         }
-        let mut read = match led.read(self.next, self.room.min(gathered.room).min(READ_BYTES_MAX), connection).await {
+        let end = shown_end(client.broker(), led).unwrap_or(Offset::MAX);
+        if self.next >= end {
+            return Ok(());
+        }
+        let mut read = match led.read(self.next, self.room.min(gathered.room).min(READ_BYTES_MAX), client.number).await
+        {
             Err(ReadFailure::Closed(SubscribeError::Paused)) => return Ok(()),
             // The client gets the batches before the damage, and the error with its next request.
             Err(_) if !self.batches.is_empty() => Default::default(),
@@ -295,11 +329,14 @@ impl Reading {
             if self.room == 0 {
                 break;
             }
-            batch
-                .to_kafka()
-                .map_err(|_| ErrorCode::CORRUPT_MESSAGE)?
-                .into_iter()
-                .for_each(|batch| self.add(batch, gathered));
+            for batch in batch.to_kafka().map_err(|_| ErrorCode::CORRUPT_MESSAGE)? {
+                if batch.end_offset() <= kafka_offset(end) {
+                    self.add(batch, gathered);
+                } else if self.room > 0 {
+                    // One empty batch may cover the hidden gap and offsets before it.
+                    self.add(empty_batch_before(end), gathered);
+                }
+            }
         }
         if gathered.bytes > bytes_before {
             if !read.had_room() {
@@ -335,7 +372,7 @@ impl Reading {
         self.gap = None;
     }
 
-    fn into_data(mut self, led: Option<&LedPartition>, version: i16) -> PartitionData {
+    fn into_data(mut self, client: &Client, led: Option<&LedPartition>, version: i16) -> PartitionData {
         let is_marked = self.batches.is_empty() && version >= MARKED_GAPS_VERSION;
         self.batches.extend(self.gap.take().map(|gap| if is_marked { marker_at_end_of(&gap) } else { gap }));
         // Reported only now: an error that ended the wait would make the client ask without a pause.
@@ -355,13 +392,23 @@ impl Reading {
             ..PartitionData::default()
         };
         let Some(led) = led.filter(|_| error_code == ErrorCode::NONE) else { return data };
-        let (status, batches) = (led.status(), self.batches);
+        let status = led.status();
+        // A consumer in a hidden gap is at the end too. Its own figure of lag must not be negative.
+        let end = shown_end(client.broker(), led).map_or(Offset::MAX, |end| end.max(self.next));
+        let mut batches = self.batches;
+        if !batches.is_empty()
+            && let Some(epoch) = client.fixed_epoch_of(led.id().0)
+        {
+            for batch in &mut batches {
+                batch.leader_epoch = epoch;
+            }
+        }
         let heads = batches.iter().map(KafkaBatch::head).filter(|head| !head.is_control);
         let messages = heads.map(|head| u64::from(head.record_count)).sum();
         led.count_delivered(messages, batches.iter().map(|batch| batch.wire_bytes() as u64).sum());
         PartitionData {
-            high_watermark: kafka_offset(status.high_watermark),
-            last_stable_offset: kafka_offset(status.decided.decided_end),
+            high_watermark: kafka_offset(status.high_watermark.min(end)),
+            last_stable_offset: kafka_offset(status.decided.decided_end.min(end)),
             // The server has left their batches out.
             aborted_transactions: (led.isolation == Isolation::ReadCommitted).then(Vec::new),
             log_start_offset: kafka_offset(status.log_start),

@@ -31,7 +31,7 @@ use tokio::task::consume_budget;
 use super::group_admin::audited;
 use super::group_members::{admit_member, admit_question};
 use super::transactions::{admit_name, denied, participant_of_group, producer_of};
-use super::{distinct, group_moves};
+use super::{distinct, group_moves, moved_offsets};
 use crate::failure::Failure;
 use crate::session::Client;
 
@@ -305,16 +305,14 @@ async fn offsets_of(
         let answer = |mut topic: OffsetFetchRequestTopics| {
             let stream = stream_of(&topic);
             topic.partition_indexes = distinct(topic.partition_indexes, |index| *index);
-            let mut answered = answer_topic(topic, |index| {
+            answer_topic(topic, |index| {
                 let Some(stream) = stream.clone()? else { return Ok(None) };
                 let place = (stream.name.as_str().to_owned(), index);
                 if requires_stable && group.is_pending(&place) {
                     return Err(ErrorCode::UNSTABLE_OFFSET_COMMIT);
                 }
                 Ok(offsets.get(&place).map(|kept| &kept.committed).filter(|it| it.counts_for(Some(&stream))))
-            });
-            stream.iter().flatten().for_each(|stream| pass_gaps(client, stream, &mut answered));
-            answered
+            })
         };
         let Some(asked) = asked else { return Ok(all_topics(client, offsets).into_iter().map(answer).collect()) };
         let asked = joined(
@@ -329,19 +327,9 @@ async fn offsets_of(
         }
         Ok(asked.into_iter().map(answer).collect())
     });
-    reading.await?
-}
-
-/// A group at the gap that a takeover has left is behind it. Otherwise tools would count each skipped offset as lag.
-fn pass_gaps(client: &Client, stream: &AgreedStream, topic: &mut OffsetFetchResponseTopics) {
-    for answer in topic.partitions.iter_mut().filter(|it| it.committed_offset >= 0) {
-        let Some(partition) = liftbridge_types::PartitionId::from_wire(answer.partition_index) else { continue };
-        let offset = liftbridge_types::Offset::new(answer.committed_offset.unsigned_abs());
-        let passed = client.broker().links().past_gap(stream.name.as_str(), partition, offset);
-        if passed != offset {
-            (answer.committed_offset, answer.committed_leader_epoch) = (liftbridge_commitlog::kafka_offset(passed), -1);
-        }
-    }
+    let mut topics: Vec<_> = reading.await??;
+    moved_offsets::adapt(client, &mut topics).await;
+    Ok(topics)
 }
 
 /// Joins each item to the first one with its key. So a request cannot multiply the answer by repeating a name, and all

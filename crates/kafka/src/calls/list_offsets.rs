@@ -13,10 +13,11 @@ use liftbridge_kafka_codec::messages::list_offsets::{
 use liftbridge_kafka_codec::messages::offset_for_leader_epoch::{
     self, EpochEndOffset, OffsetForLeaderPartition, OffsetForLeaderTopicResult,
 };
-use liftbridge_types::LeaderEpoch;
+use liftbridge_types::{LeaderEpoch, Offset};
 use tokio::task::consume_budget;
 
 use crate::failure::Failure;
+use crate::gaps::shown_end;
 use crate::session::Client;
 
 // The times with a special meaning. The others ask about tiered storage, and get no offset.
@@ -38,18 +39,22 @@ pub(super) fn isolated(mut led: LedPartition, level: i8) -> LedPartition {
 }
 
 /// The partition, if it was found under the epoch that the client knows. -1 = the client knows none.
-pub(super) fn under_epoch(found: Result<LedPartition, NotLed>, known_epoch: i32) -> Result<LedPartition, ErrorCode> {
+pub(super) fn under_epoch(
+    client: &Client,
+    found: Result<LedPartition, NotLed>,
+    known_epoch: i32,
+) -> Result<LedPartition, ErrorCode> {
     let led = found.map_err(Failure::from)?;
-    match (known_epoch.min(kafka_epoch(led.epoch)) >= 0).then(|| known_epoch.cmp(&kafka_epoch(led.epoch))) {
-        Some(Ordering::Less) => Err(ErrorCode::FENCED_LEADER_EPOCH),
-        Some(Ordering::Greater) => Err(ErrorCode::UNKNOWN_LEADER_EPOCH),
-        Some(Ordering::Equal) | None => Ok(led),
+    let epoch = kafka_epoch(led.epoch);
+    if known_epoch.min(epoch) < 0 || known_epoch == epoch || client.may_be_foreign_epoch(led.id().0, known_epoch) {
+        return Ok(led);
     }
+    Err(if known_epoch < epoch { ErrorCode::FENCED_LEADER_EPOCH } else { ErrorCode::UNKNOWN_LEADER_EPOCH })
 }
 
 fn led(client: &Client, place: (&str, i32), known_epoch: i32) -> Result<LedPartition, ErrorCode> {
     let admitted = client.ask(Action::FetchPartitionMetadata, place.0)?;
-    under_epoch(client.broker().reading().led(&admitted, place.0, place.1), known_epoch)
+    under_epoch(client, client.broker().reading().led(&admitted, place.0, place.1), known_epoch)
 }
 
 pub(super) async fn list_offsets(client: &Client, request: Request, version: i16) -> Response {
@@ -88,17 +93,21 @@ async fn find(
         leader_epoch,
         ..Default::default()
     };
+    let told = |epoch| client.fixed_epoch_of(led.id().0).unwrap_or(kafka_epoch(epoch));
     let goal = match asked.timestamp {
         // The epoch of the first record is not at hand, and clients need none for it.
         EARLIEST | EARLIEST_LOCAL => return Ok(at(led.status().log_start, -1)),
-        LATEST => return caught_up.map(|()| at(led.readable_end(), kafka_epoch(led.epoch))),
+        LATEST => {
+            let end = led.readable_end().min(shown_end(client.broker(), &led).unwrap_or(Offset::MAX));
+            return caught_up.map(|()| at(end, told(led.epoch)));
+        }
         MAX_TIMESTAMP => TimeGoal::Latest,
         time @ 0.. => TimeGoal::AtOrAfter(time),
         _ => return Ok(Default::default()),
     };
     match led.find_by_time(goal).await.map_err(Failure::from)? {
         Some(TimedOffset { offset, time, leader_epoch }) => {
-            Ok(ListOffsetsPartitionResponse { timestamp: time, ..at(offset, kafka_epoch(leader_epoch)) })
+            Ok(ListOffsetsPartitionResponse { timestamp: time, ..at(offset, told(leader_epoch)) })
         }
         None => caught_up.map(|()| Default::default()),
     }
@@ -133,6 +142,10 @@ pub(super) async fn offset_for_leader_epoch(
 async fn end_of_epoch(client: &Client, topic: &str, asked: &OffsetForLeaderPartition) -> Result<(i32, i64), ErrorCode> {
     let led = led(client, (topic, asked.partition), asked.current_leader_epoch)?;
     let Ok(epoch) = u64::try_from(asked.leader_epoch).map(LeaderEpoch::new) else { return Ok((-1, -1)) };
+    // An offset means the same in both clusters. The consumer keeps its own, even if a mirror has not got there yet.
+    if client.may_be_foreign_epoch(led.id().0, asked.leader_epoch) {
+        return Ok((asked.leader_epoch, i64::MAX));
+    }
     match epoch.cmp(&led.epoch) {
         Ordering::Greater => Ok((-1, -1)),
         Ordering::Equal => Ok((asked.leader_epoch, kafka_offset(led.status().log_end))),

@@ -36,7 +36,10 @@ pub(super) async fn metadata(client: &Client, request: Request, version: i16) ->
         name: Some(stream.name.as_str().to_owned()),
         topic_id: client.context.topic_ids.of(stream.id),
         is_internal: client.broker().is_servers_stream(stream.name.as_str()),
-        partitions: stream.numbered_partitions().map(|it| describe_partition(it, &nodes)).collect(),
+        partitions: stream
+            .numbered_partitions()
+            .map(|it| describe_partition(it, &nodes, client.fixed_epoch_of(stream.id)))
+            .collect(),
         topic_authorized_operations: authorized_operations(
             client,
             Resource::stream(stream.name.as_str()),
@@ -101,6 +104,7 @@ async fn find_all(
 pub(super) fn describe_partition(
     (id, partition): (PartitionId, &AgreedPartition),
     nodes: &Nodes,
+    fixed_epoch: Option<i32>,
 ) -> MetadataResponsePartition {
     let leader = nodes.reachable_one(partition.leader.as_ref()).map(|(node, _)| node.number);
     let is_offline = |id: &&BrokerId| !nodes.all.iter().any(|node| node.id == **id && node.is_live);
@@ -108,7 +112,7 @@ pub(super) fn describe_partition(
         error_code: if leader.is_some() { ErrorCode::NONE } else { ErrorCode::LEADER_NOT_AVAILABLE },
         partition_index: id.to_wire(),
         leader_id: leader.unwrap_or(-1),
-        leader_epoch: kafka_epoch(partition.leader_epoch),
+        leader_epoch: fixed_epoch.unwrap_or(kafka_epoch(partition.leader_epoch)),
         replica_nodes: nodes.numbers(&*partition.replicas),
         isr_nodes: nodes.numbers(&*partition.isr),
         offline_replicas: nodes.numbers(partition.replicas.iter().filter(is_offline)),

@@ -45,6 +45,7 @@ struct Checked {
 struct Submitted {
     outcomes: Vec<oneshot::Receiver<PublishOutcome>>,
     stored: Option<Stored>,
+    role: BatchRole,
     append_time: Option<i64>,
     log_start: Option<Offset>,
 }
@@ -122,15 +123,29 @@ async fn hand_over(
     let mut handed = Submitted {
         outcomes: Vec::new(),
         stored: None,
+        role: BatchRole::Plain,
         append_time: publisher.policy().kafka_rules(Codec::None, checker.now).append_time,
         log_start: publisher.log_start(),
     };
     for batch in batches {
         let stamp = stamp_of(client, topic_partition, batch.get().encoded(), options, &mut handed)?;
-        let publishing = pin!(async { Ok(publisher.publish(batch, stamp).await?) });
+        let role = batch.get().encoded().role();
+        handed.role = role;
+        let publishing = pin!(async {
+            publisher.publish(batch, stamp).await.map_err(|error| match error {
+                PublishError::Mirrored { .. } => writer_has_changed(error, role),
+                error => error.into(),
+            })
+        });
         handed.outcomes.push(until(cost.end, publishing).await?.outcome);
     }
     Ok(handed)
+}
+
+/// The topic took this producer when the batch was checked. Only the check knows whether a switch is the reason, so the
+/// batch should come again. A transaction has to abort in any case.
+fn writer_has_changed(error: PublishError, role: BatchRole) -> Failure {
+    if role == BatchRole::Transactional { error.into() } else { Failure::new(ErrorCode::NOT_ENOUGH_REPLICAS, error) }
 }
 
 fn stamp_of(
@@ -193,7 +208,10 @@ impl BatchChecker<'_> {
                 return Err(Failure::new(ErrorCode::INVALID_RECORD, text));
             }
             let accepted = self.publisher.check_kafka(&batch, writer, self.now).await.inspect_err(|refusal| {
-                if !matches!(refusal, KafkaRefusal::Writer(_) | KafkaRefusal::BatchTooLarge { .. }) {
+                if !matches!(
+                    refusal,
+                    KafkaRefusal::Writer(_) | KafkaRefusal::Switch | KafkaRefusal::BatchTooLarge { .. }
+                ) {
                     cost.note_refused(
                         client,
                         &batch,
@@ -212,11 +230,15 @@ impl BatchChecker<'_> {
 }
 
 async fn acknowledged(handed: Result<Submitted, Failure>, end: Instant) -> Result<PartitionProduceResponse, Failure> {
-    let Submitted { outcomes, stored, append_time, log_start } = handed?;
+    let Submitted { outcomes, stored, role, append_time, log_start } = handed?;
     let mut first = None;
     for outcome in outcomes {
         let outcome = timeout_at(end, outcome).await.map_err(|_| ErrorCode::REQUEST_TIMED_OUT)?;
-        first.get_or_insert(outcome.unwrap_or(Err(PublishError::Closed))?.offset);
+        let acked = outcome.unwrap_or(Err(PublishError::Closed)).map_err(|error| match error {
+            PublishError::Readonly { .. } => writer_has_changed(error, role),
+            error => error.into(),
+        })?;
+        first.get_or_insert(acked.offset);
     }
     stored.inspect(Stored::confirm);
     Ok(PartitionProduceResponse {

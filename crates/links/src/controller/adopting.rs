@@ -10,9 +10,11 @@ use liftbridge_types::{PartitionId, SchemaSettings, SettingOverrides, StreamName
 use prost::Message;
 
 use crate::Links;
+use crate::encryption::no_master_key;
+use crate::patterns::CopyKind;
 use crate::rules::conflicts::ConflictPolicy;
-use crate::rules::roles;
-use crate::rules::settings;
+use crate::rules::{names, roles};
+use crate::rules::{origins, settings};
 use crate::stored::Stream;
 
 const DEFAULT_REPLICAS: u32 = 3;
@@ -51,9 +53,21 @@ impl MatchedStream<'_> {
             identity: self.stream.identity,
             options: Some(self.options.clone()),
             old_partitions: if self.stream.identity < self.options.since { self.stream.partitions } else { 0 },
+            start_time: self.options.start_time,
+            is_encrypted: is_encrypted(self.stream),
             ..StoredSource::default()
         }
     }
+
+    /// The entry of a stream that is created for this one, still without its source.
+    fn new_entry(&self, identity: i64) -> StoredStream {
+        let lineage = names::lineage_of_copy(&self.cluster.cluster_id, self.stream);
+        StoredStream { identity, lineage, ..StoredStream::default() }
+    }
+}
+
+pub(super) fn is_encrypted(stream: &SourceStream) -> bool {
+    decode_settings(&stream.settings).is_ok_and(|settings| settings.encryption == Some(true))
 }
 
 fn bad_name(error: impl std::fmt::Display) -> LinkError {
@@ -68,7 +82,13 @@ impl Links {
 
         let identity = matched.stream.identity;
         let generation = matched.stream.generation;
-        let stored = StoredStream { identity, generation, mirrored: Some(matched.source()), ..StoredStream::default() };
+        let mut stored = StoredStream {
+            generation,
+            history: self.known_history(matched.stream).cloned(),
+            mirrored: Some(matched.source()),
+            ..matched.new_entry(identity)
+        };
+        self.inherit_first_stream(name, &mut stored, matched.stream);
         self.set_mirror(&mut stream.overrides, &stored);
         self.local().commit(LinkCommand::Create { stream, value: stored.encode_to_vec().into() }).await
     }
@@ -109,63 +129,93 @@ impl Links {
 
         // A restored log may have gaps that its metadata lacks. Its fetchers learn them from the source.
         own.stored.is_adopted |= own.version == 0;
-        roles::set_source(&mut own.stored, matched.source());
+        let source = match own.stored.mirrored.clone() {
+            // A repeated command changes only the options. The start of the copy is fixed.
+            Some(known) if known.cluster_id == matched.cluster.cluster_id && known.stream == matched.stream.name => {
+                StoredSource { options: Some(matched.options.clone()), ..known }
+            }
+            known => StoredSource { start_time: known.and_then(|it| it.start_time), ..matched.source() },
+        };
+        if source.is_encrypted && !matched.options.is_unencrypted && !self.local().has_master_key() {
+            return Err(no_master_key());
+        }
+        self.inherit_first_stream(own.agreed.name.as_str(), &mut own.stored, matched.stream);
+        roles::set_source(&mut own.stored, source);
         self.put_stream(&own, SettingOverrides::default()).await
+    }
+
+    /// Fails if [`Self::create_mirror`] or [`Self::add_merge`] would refuse the stream. It changes nothing.
+    pub(crate) fn check_copy(&self, name: &str, matched: MatchedStream<'_>, kind: CopyKind) -> Result<(), LinkError> {
+        let new = self.new_stream(name, matched)?;
+        if kind == CopyKind::Mirror {
+            return Ok(());
+        }
+        match self.stream(name) {
+            Some(mut own) => self.enter_merge(&mut own.stored, &own.agreed.overrides, matched),
+            None => self.enter_merge(&mut matched.new_entry(new.at.as_nanos()), &new.overrides, matched),
+        }
     }
 
     /// Adds a merge to a stream, which is created if necessary.
     pub(crate) async fn add_merge(&self, name: &str, matched: MatchedStream<'_>) -> Result<(), LinkError> {
+        if matched.stream.name == SCHEMAS.name {
+            return Err(LinkRefusal::NotMergeable.because("a registry cannot be merged"));
+        }
+        let stream = self.new_stream(name, matched)?;
+        if self.stream(name).is_some() {
+            let changed =
+                self.change_stream(name, |own| self.enter_merge(&mut own.stored, &own.agreed.overrides, matched));
+            return changed.await.map(drop);
+        }
+
+        // It is one command, so that no other cluster sees the stream without its lineage.
+        let mut stored = matched.new_entry(stream.at.as_nanos());
+        self.enter_merge(&mut stored, &stream.overrides, matched)?;
+        self.local().commit(LinkCommand::Create { stream, value: stored.encode_to_vec().into() }).await
+    }
+
+    /// Adds a merge to the entry of a stream with these settings, or gives it new options.
+    fn enter_merge(
+        &self,
+        stored: &mut StoredStream,
+        overrides: &SettingOverrides,
+        matched: MatchedStream<'_>,
+    ) -> Result<(), LinkError> {
         let theirs = matched.settings()?;
-        if matched.stream.name == SCHEMAS.name || theirs.optimistic_concurrency_control == Some(true) {
-            return Err(
-                LinkRefusal::NotMergeable.because("a registry, or a stream with concurrency control, cannot be merged")
-            );
+        if theirs.optimistic_concurrency_control == Some(true) {
+            return Err(LinkRefusal::NotMergeable.because("a stream with concurrency control cannot be merged"));
+        }
+        let applied = self.local().effective_settings(overrides);
+        let source = self.merge_source(matched.source(), matched.stream);
+        origins::check_new_merge(stored, &source)?;
+        let merged = &stored.merged;
+        if applied.topic_configs.is_mirror() || applied.optimistic_concurrency_control {
+            return Err(LinkRefusal::NotMergeable.because("it is a mirror here, or has concurrency control"));
+        }
+        if theirs.encryption == Some(true) && !applied.encryption && !matched.options.is_unencrypted {
+            return Err(LinkRefusal::NeedsEncryption
+                .because("it is encrypted there, and not here: allow that with `--unencrypted`"));
         }
 
-        let new = self.new_stream(name, matched)?;
-        if self.stream(name).is_none() {
-            self.local().commit(Command::CreateStream(new)).await?;
+        let is_other = |source: &&StoredSource| {
+            source.cluster_id != matched.cluster.cluster_id || source.stream != matched.stream.name
+        };
+        if applied.compact_enabled && merged.iter().filter(is_other).count() >= COMPACTED_MERGES_MAX {
+            return Err(LinkRefusal::TooMany
+                .because(format_args!("a compacted stream has at most {COMPACTED_MERGES_MAX} merges")));
         }
-        let changed = self.change_stream(name, |own| {
-            let applied = self.local().effective_settings(&own.agreed.overrides);
-            let identity = matched.stream.identity;
-            let merged = &own.stored.merged;
-            if applied.topic_configs.is_mirror() || applied.optimistic_concurrency_control {
-                return Err(LinkRefusal::NotMergeable.because("it is a mirror here, or has concurrency control"));
-            }
-            if theirs.encryption == Some(true) && !applied.encryption && !matched.options.is_unencrypted {
-                return Err(LinkRefusal::NeedsEncryption
-                    .because("it is encrypted there, and not here: allow that with `--unencrypted`"));
-            }
 
-            // A stream and its mirrors share an identity. Merging two of them would bring the same messages twice.
-            let is_other = |source: &&StoredSource| {
-                source.cluster_id != matched.cluster.cluster_id || source.stream != matched.stream.name
-            };
-            if own.stored.identity == identity || merged.iter().filter(is_other).any(|it| it.identity == identity) {
-                return Err(LinkRefusal::Exists.because("it has the messages of that stream already"));
-            }
-            if applied.compact_enabled && merged.iter().filter(is_other).count() >= COMPACTED_MERGES_MAX {
-                return Err(LinkRefusal::TooMany
-                    .because(format_args!("a compacted stream has at most {COMPACTED_MERGES_MAX} merges")));
-            }
+        let usual = if applied.compact_enabled { ConflictPolicy::Latest } else { ConflictPolicy::All };
+        let present = if merged.is_empty() { None } else { ConflictPolicy::from_name(&stored.conflicts) };
+        let rule = ConflictPolicy::from_name(&matched.options.conflicts).or(present).unwrap_or(usual);
+        if rule == ConflictPolicy::All && applied.compact_enabled {
+            return Err(LinkRefusal::NotMergeable
+                .because("with `--conflicts all`, compaction would keep another value in each cluster"));
+        }
 
-            let usual = if applied.compact_enabled { ConflictPolicy::Latest } else { ConflictPolicy::All };
-            let present = if merged.is_empty() { None } else { ConflictPolicy::from_name(&own.stored.conflicts) };
-            let rule = ConflictPolicy::from_name(&matched.options.conflicts).or(present).unwrap_or(usual);
-            if rule == ConflictPolicy::All && applied.compact_enabled {
-                return Err(LinkRefusal::NotMergeable
-                    .because("with `--conflicts all`, compaction would keep another value in each cluster"));
-            }
-
-            match merged.iter().position(|it| !is_other(&it)) {
-                Some(known) => own.stored.merged[known].options = Some(matched.options.clone()),
-                None => own.stored.merged.push(matched.source()),
-            }
-            rule.name().clone_into(&mut own.stored.conflicts);
-            Ok(())
-        });
-        changed.await.map(drop)
+        origins::put_merge(stored, source, matched.stream);
+        rule.name().clone_into(&mut stored.conflicts);
+        Ok(())
     }
 
     /// The command that creates a stream with the source's partitions and settings. Fails if its name, its schema check
@@ -187,8 +237,7 @@ impl Links {
         // The copy of an encrypted stream is stored in plain text only if the operator has said so.
         if theirs.encryption == Some(true) && !options.is_unencrypted {
             if !self.local().has_master_key() {
-                return Err(LinkRefusal::NeedsEncryption
-                    .because("it is encrypted there, and this cluster has no master key: see `--unencrypted`"));
+                return Err(no_master_key());
             }
             overrides.encryption = Some(true);
         }
@@ -231,8 +280,13 @@ impl Links {
     /// The stream `NAME.suffix`, for messages that `NAME` does not keep. It is created if necessary.
     pub(crate) async fn ensure_side_stream(&self, of: &Stream, suffix: &str) -> Result<String, LinkError> {
         let name = format!("{}.{suffix}", of.name());
+        // `of` may be from before encryption was turned on.
+        let is_encrypted = self.is_encrypted(of.name());
+        if is_encrypted {
+            self.encrypt(&name).await?;
+        }
         if self.stream(&name).is_none() {
-            let encryption = of.agreed.overrides.encryption;
+            let encryption = if is_encrypted { Some(true) } else { of.agreed.overrides.encryption };
             let duplicate_window = Some(SIDE_STREAM_WINDOW);
             let stream = CreateStream {
                 name: StreamName::new(&name).map_err(bad_name)?,

@@ -1,75 +1,161 @@
 //! Keeps linked streams in line with their sources: new streams, partitions, settings, and the gaps of takeovers.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use liftbridge_broker::LinkError;
 use liftbridge_metadata_raft::{AddPartitions, Command};
 use liftbridge_proto::v1::{LinkPattern, SourceStream, StoredSource};
 use liftbridge_types::internal_streams::SCHEMAS;
-use liftbridge_types::{SettingOverrides, matches_name};
+use liftbridge_types::{SettingDefinition, SettingOverrides};
 
 use super::LinkController;
-use super::adopting::MatchedStream;
+use super::adopting::{MatchedStream, is_encrypted};
+use super::choosing::{Chooser, Verdict};
+use crate::concurrently::concurrently;
+use crate::patterns::CopyKind;
 use crate::rules::conflicts::ConflictPolicy;
-use crate::rules::settings;
+use crate::rules::{names, origins, settings};
 use crate::state::{CopyStatus, State};
 use crate::stored::Stream;
 
 /// The most partitions of one source that a merge takes.
 const SOURCE_PARTITIONS_MAX: u32 = 100_000;
 
+/// A stream of the source that is to be linked.
+struct Candidate<'a> {
+    stream: &'a SourceStream,
+    options: LinkPattern,
+    kind: CopyKind,
+}
+
+/// What has failed, by the names of the streams here.
+type Failures = Vec<(String, CopyStatus)>;
+
 impl LinkController {
-    /// Returns what has failed, by the names of the streams here.
-    pub(super) async fn follow(&self, streams: &[Stream]) -> Vec<(String, CopyStatus)> {
-        let mut outcomes = self.adopt().await;
-        for stream in streams {
-            let outcome = match self.source_of(stream) {
-                Some(source) => self.follow_mirror(stream, source).await,
-                None => self.follow_merges(stream).await,
-            };
-            outcomes.push((stream.name().to_owned(), outcome));
+    pub(super) async fn follow(&self, streams: &[Stream]) -> Failures {
+        let mut failures = self.adopt(streams).await;
+        let outcomes = concurrently(streams.iter().map(|own| self.follow_stream(own))).await;
+        for (own, outcome) in streams.iter().zip(outcomes) {
+            if let Err(status) = outcome {
+                failures.push((own.name().to_owned(), status));
+            }
         }
         // These refusals are about the name or the settings of one stream, which its users choose.
         let with_severity =
             |status: CopyStatus| if status.state == State::Refused { status.caused_by_user() } else { status };
-        outcomes.into_iter().filter_map(|(name, outcome)| Some((name, with_severity(outcome.err()?)))).collect()
+        failures.into_iter().map(|(name, status)| (name, with_severity(status))).collect()
     }
 
     /// Takes the new streams of the source.
-    async fn adopt(&self) -> Vec<(String, Result<(), CopyStatus>)> {
-        let links = &self.links;
-        let stored = &self.link.stored;
-        let mut outcomes = Vec::new();
-        let mut identities = links.identities();
-        for stream in self.source.streams.iter().filter(|it| it.name != SCHEMAS.name) {
-            let choose = |patterns| {
-                matching_pattern(patterns, stream).map(|options| MatchedStream {
-                    cluster: &self.source,
-                    stream,
-                    options,
-                })
-            };
-            if let Some(matched) = choose(&stored.merges) {
-                let name = matched.local_name();
-                let is_merged = |own: Stream| own.sources_in(&stored.cluster_id).any(|it| it.stream == stream.name);
-                if !links.stream(&name).is_some_and(is_merged) {
-                    outcomes.push((name.clone(), links.add_merge(&name, matched).await.map_err(CopyStatus::from)));
+    async fn adopt(&self, streams: &[Stream]) -> Failures {
+        let chooser = Chooser::new(&self.links, &self.source);
+        let mut failures = Failures::new();
+        let mut by_name = BTreeMap::<_, Vec<_>>::new();
+        let mut new_mirrors = BTreeSet::new();
+        for candidate in self.candidates(&chooser, streams) {
+            let matched = self.matched(&candidate);
+            let name = matched.local_name();
+            match chooser.verdict(matched, candidate.kind) {
+                // The source may have one stream under two names.
+                Verdict::New if candidate.kind == CopyKind::Merge || new_mirrors.insert(candidate.stream.identity) => {
+                    by_name.entry(name).or_default().push(candidate);
                 }
-            } else if let Some(matched) = choose(&stored.mirrors)
-                && stream.source_cluster != links.broker.cluster_id()
-                && identities.insert(stream.identity)
-            {
-                let name = matched.local_name();
-                let outcome = match links.stream(&name) {
-                    None => links.create_mirror(&name, matched).await.map_err(CopyStatus::from),
-                    // A mirror whose source was created again says so by itself.
-                    Some(own) if own.sources_in(&stored.cluster_id).next().is_some() => Ok(()),
-                    Some(_) => {
-                        Err(State::Refused.because("it is not mirrored, because another stream has its name here"))
-                    }
-                };
-                outcomes.push((name, outcome));
+                // No operator has asked for a stream that only comes along. The plan of a failover reports it.
+                Verdict::Blocked(reason) if takes_name(&self.link.stored.mirrors, &candidate.stream.name) => {
+                    let status = State::Refused.because(format_args!("it is not mirrored, because {reason}"));
+                    failures.push((self.row_name(name, candidate.stream), status));
+                }
+                _ => {}
             }
         }
-        outcomes
+
+        let linking = concurrently(by_name.iter().map(|(name, candidates)| self.link_all(name, candidates)));
+        failures.extend(linking.await.into_iter().flatten());
+        failures
+    }
+
+    /// The streams that a pattern takes, and the dead letter and retry streams of the mirrors among `streams`.
+    fn candidates(&self, chooser: &Chooser<'_>, streams: &[Stream]) -> Vec<Candidate<'_>> {
+        let stored = &self.link.stored;
+        let mut of_targets = BTreeMap::new();
+        for own in streams.iter().filter(|it| it.stored.handover.is_none()) {
+            let Some(source) = self.source_of(own) else { continue };
+            for target in &source.queue_targets {
+                let options = self.options_of(own, source).cloned().unwrap_or_default();
+                if !names::is_excluded(&options, target) {
+                    of_targets.entry(target).or_insert(options);
+                }
+            }
+        }
+
+        let mut candidates = Vec::new();
+        for stream in self.source.streams.iter().filter(|it| it.name != SCHEMAS.name) {
+            let merge = matching_pattern(&stored.merges, stream);
+            let mirror = matching_pattern(&stored.mirrors, stream).or(of_targets.get(&stream.name));
+            let kind = if merge.is_some() { CopyKind::Merge } else { CopyKind::Mirror };
+            if let Some(pattern) = merge.or(mirror) {
+                candidates.push(Candidate { stream, options: chooser.options_for(pattern, stream, kind), kind });
+            }
+        }
+        candidates
+    }
+
+    /// The options of a mirror. A former source has none at first, and takes those of the pattern that fits it.
+    fn options_of<'a>(&'a self, own: &'a Stream, source: &SourceStream) -> Option<&'a LinkPattern> {
+        own.stored.mirrored.as_ref()?.options.as_ref().or_else(|| matching_pattern(&self.link.stored.mirrors, source))
+    }
+
+    fn matched<'a>(&'a self, candidate: &'a Candidate<'_>) -> MatchedStream<'a> {
+        MatchedStream { cluster: &self.source, stream: candidate.stream, options: &candidate.options }
+    }
+
+    /// The row for a stream that is not copied. It must not be that of a sound copy which has taken its name.
+    fn row_name(&self, local_name: String, source: &SourceStream) -> String {
+        let has_row = |own: Stream| own.sources_in(&self.link.stored.cluster_id).next().is_some();
+        if self.links.stream(&local_name).is_some_and(has_row) {
+            return format!("{}/{}", self.link.name, source.name);
+        }
+        local_name
+    }
+
+    /// Links the streams that get one name here. They take turns, because each changes the same entry.
+    async fn link_all(&self, name: &str, candidates: &[Candidate<'_>]) -> Failures {
+        let mut failures = Failures::new();
+        for candidate in candidates {
+            let linked = match candidate.kind {
+                CopyKind::Mirror => self.links.create_mirror(name, self.matched(candidate)).await,
+                CopyKind::Merge => self.links.add_merge(name, self.matched(candidate)).await,
+            };
+            if let Err(error) = linked {
+                failures.push((name.to_owned(), error.into()));
+            }
+        }
+        failures
+    }
+
+    async fn follow_stream(&self, own: &Stream) -> Result<(), CopyStatus> {
+        let followed = match self.source_of(own) {
+            Some(source) => self.follow_mirror(own, source).await,
+            None => self.follow_merges(own).await,
+        };
+        // The fetchers wait for this, so no other failure may hold it up.
+        self.follow_encryption(own.name()).await?;
+        followed
+    }
+
+    async fn follow_encryption(&self, name: &str) -> Result<(), LinkError> {
+        let Some(own) = self.links.stream(name) else { return Ok(()) };
+        let sources = Vec::from_iter(own.sources_in(&self.link.stored.cluster_id));
+        for source in sources {
+            let Some(theirs) = self.described(&source.stream) else { continue };
+            if origins::is_source_of(source, theirs)
+                && !settings::allows_plain_text(source)
+                && (source.is_encrypted || is_encrypted(theirs))
+            {
+                self.links.follow_encryption(name, source.identity).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Gives a mirror the added partitions, the settings and the generation of its source.
@@ -90,11 +176,19 @@ impl LinkController {
             links.local().commit(Command::AddPartitions(command)).await?;
         }
 
-        let mut options = own.stored.mirrored.as_ref().and_then(|it| it.options.clone()).unwrap_or_default();
-        // Otherwise the short retention of a mirror would empty its former source after a switch.
-        if own.stored.was_source {
-            options.own_settings.extend(own.stored.own_settings.iter().chain(&source.own_settings).cloned());
+        let mut changed = own.clone();
+        if let Some(mirrored) = &mut changed.stored.mirrored {
+            mirrored.options = self.options_of(own, source).cloned();
         }
+        // They are stored, so that each server knows which settings a client may change.
+        if own.stored.was_source {
+            for name in &source.own_settings {
+                if SettingDefinition::named(name).is_ok() && !changed.stored.own_settings.contains(name) {
+                    changed.stored.own_settings.push(name.clone());
+                }
+            }
+        }
+        let options = settings::mirror_options(&changed.stored).unwrap_or_default();
         let matched = MatchedStream { cluster: &self.source, stream: source, options: &options };
         let theirs = matched.settings()?;
         let old_name = (own.name() != source.name).then_some(source.name.as_str());
@@ -107,9 +201,9 @@ impl LinkController {
 
         // A later takeover needs a generation above the source's. During a handover the generation stays, because the
         // partitions report their readiness under it.
-        let mut changed = own.clone();
         if own.stored.handover.is_none() {
             changed.stored.generation = own.stored.generation.max(source.generation);
+            changed.stored.history = links.known_history(source).cloned();
         }
         if changes != SettingOverrides::default() || changed.stored != own.stored {
             links.put_stream(&changed, changes).await?;
@@ -118,6 +212,10 @@ impl LinkController {
         // A former source has had these messages all along, so its registry fits them.
         if !own.stored.was_source {
             links.check_schemas(&theirs, matched)?;
+        }
+        // A fetcher would notice that only with the next message.
+        if agreed.numbered_partitions().any(|(_, it)| it.readonly || it.paused && !it.paused_itself) {
+            return Err(State::Refused.because("a partition is paused or read-only here: end that with `streams`"));
         }
         Ok(())
     }
@@ -130,22 +228,28 @@ impl LinkController {
             let rule = &own.stored.conflicts;
             let is_compacted = self.links.local().effective_settings(&own.agreed.overrides).compact_enabled;
             for merged in own.stored.merged.iter_mut().filter(|it| it.cluster_id == self.link.stored.cluster_id) {
-                let Some(source) = self.described(&merged.stream).filter(|it| it.identity == merged.identity) else {
+                let Some(source) = self.described(&merged.stream).filter(|it| origins::is_source_of(merged, it)) else {
                     continue;
                 };
                 merged.obstacle = obstacle(source, rule, count, is_compacted).unwrap_or_default();
                 assign_partitions(merged, source, count);
             }
+            self.links.follow_origins(own, &self.link, |name| self.described(name));
             Ok::<_, LinkError>(())
         });
         Ok(changed.await.map(drop)?)
     }
 }
 
-/// A name goes before a pattern. No pattern takes the conflicts of a merge: each cluster has its own.
+/// The pattern that takes a stream. An exact name goes before the others.
 pub(crate) fn matching_pattern<'a>(patterns: &'a [LinkPattern], stream: &SourceStream) -> Option<&'a LinkPattern> {
-    let fits = |it: &&LinkPattern| matches_name(&it.pattern, &stream.name) && !stream.name.ends_with(".conflicts");
-    patterns.iter().find(|it| it.pattern == stream.name).or_else(|| patterns.iter().find(fits))
+    let exact = patterns.iter().find(|it| it.pattern == stream.name);
+    exact.into_iter().chain(patterns).find(|it| names::takes(it, &stream.name))
+}
+
+/// Whether one of the patterns takes a stream with this name in the source.
+pub(crate) fn takes_name(patterns: &[LinkPattern], name: &str) -> bool {
+    patterns.iter().any(|it| names::takes(it, name))
 }
 
 /// Why a merge must wait. In each of these cases, the clusters could end up with different values for one key.

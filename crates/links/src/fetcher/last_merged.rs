@@ -7,12 +7,15 @@ use liftbridge_types::{ORIGIN_HEADER, Offset, Origin, ProducerId};
 
 use super::not_stored;
 use crate::local_log::{READ_BYTES_MAX, batch_at, new_reader_id, read};
-use crate::rules::conflicts::Version;
+use crate::rules::conflicts::{Version, with_incarnation};
 use crate::rules::marks::checksum;
 use crate::state::CopyStatus;
 
 /// A search begins with so many of the newest offsets.
 const FIRST_SEARCH_OFFSETS: u64 = 1024;
+/// The search for incarnations ends after so many in a row that have stored nothing, and before ids repeat.
+const EMPTY_INCARNATIONS_MAX: u32 = 4;
+const INCARNATIONS_MAX: u32 = 250;
 
 /// The last message that a merge has stored.
 #[derive(Clone, Copy)]
@@ -33,6 +36,21 @@ impl LastMerged {
                 producer,
             })
         }))
+    }
+
+    /// What the table has for each incarnation of `producer`, in their order.
+    pub(super) async fn of_incarnations(led: &LedPartition, producer: ProducerId) -> Result<Vec<Self>, CopyStatus> {
+        let mut all = Vec::new();
+        let mut incarnation = 0;
+        let mut newest = 0;
+        while incarnation <= newest + EMPTY_INCARNATIONS_MAX && led.status().log_end > Offset::ZERO {
+            if let Some(found) = Self::of(led, with_incarnation(producer, incarnation)).await? {
+                all.push(found);
+                newest = incarnation.min(INCARNATIONS_MAX);
+            }
+            incarnation += 1;
+        }
+        Ok(all)
     }
 
     /// Searches the batches before `end`, also those of other incarnations. After a restore, the table of producers

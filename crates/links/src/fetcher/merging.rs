@@ -1,28 +1,34 @@
 //! A merge's fetcher. It appends the messages that were published in the source, beside those of this cluster's
 //! clients.
 
+mod recovery;
+mod start;
+
 use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_broker::{CheckedBatch, LedPartition, MergeTerms, PublishError};
 use liftbridge_commitlog::{Batch, EncodedBatch, MergeWriter, Record, merged_offset};
-use liftbridge_proto::v1::{CopyMark, CopyWant, StoredFeed};
+use liftbridge_proto::v1::{CopyMark, CopyWant};
 use liftbridge_types::{
     Header, MESSAGE_ID_HEADER, Message, ORIGIN_HEADER, Offset, Origin, PartitionId, ProducerId, Timestamp,
 };
 use tokio::time::{Instant, sleep, timeout};
 
+use self::recovery::Recovery;
+use self::start::Start;
 use super::last_merged::LastMerged;
 use super::local_writes::LocalWrites;
 use super::merge_check::IncompleteCheck;
 use super::{Fetcher, invalid_batch, not_stored, verified_batches};
 use crate::copy_call::{ReceivedPiece, Slot};
 use crate::facts::Cause;
-use crate::rules::conflicts::{ConflictPolicy, LocalWrite, Version, incarnation_of, producer_of};
+use crate::rules::conflicts::{ConflictPolicy, LocalWrite, Version, producer_of};
 use crate::rules::marks::mark_in;
-use crate::rules::objections;
+use crate::rules::{objections, origins};
 use crate::state::{CopyStatus, State, waiting};
+use crate::stored::span;
 
 /// How far the source's clock may be ahead.
 const CLOCK_LEAD_MAX: Duration = Duration::from_secs(30);
@@ -32,9 +38,9 @@ const PROGRESS_SAVE_INTERVAL: Duration = Duration::from_mins(1);
 const COMMIT_TIMEOUT: Duration = Duration::from_millis(20);
 /// How long an open transaction here may hold up a round before the attempt ends as `waiting`.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(1);
-/// The search for the last incarnation ends after so many in a row that have stored nothing, and before ids repeat.
-const EMPTY_INCARNATIONS_MAX: u32 = 4;
-const INCARNATIONS_MAX: u32 = 250;
+/// A source that has parted keeps its origin, so no merge returns the messages that it has lost.
+const REFILL_ADVICE: &str = "If it merges this stream too, it gets its lost messages back when you delete the stream \
+                             there, after this merge has caught up again";
 /// The header of a reported loser that says where the winner comes from.
 const WINNER_HEADER: &str = "Liftbridge-Winner";
 
@@ -48,6 +54,9 @@ struct Merge<'a> {
     conflicts: ConflictPolicy,
     /// `None` with `--conflicts all`, which compares no keys.
     local_writes: Option<LocalWrites<'a>>,
+    recovery: Recovery<'a>,
+    /// The messages of the source's own origin are taken from this offset on.
+    own_start: Offset,
     /// The offset in the source of the last message that is stored.
     after: Option<Offset>,
     /// All before this offset of the source is stored, or has nothing to store.
@@ -65,35 +74,27 @@ impl Fetcher {
             return Err(State::Refused.because(&source.obstacle).caused_by_user());
         }
 
-        // The position is in the stamp of the last merged batch. It is committed with the messages, so a crash repeats
-        // none.
         let producer = producer_of(source.identity, self.assignment.source_partition, saved.incarnation);
-        let last = LastMerged::of(led, producer).await?;
-        if !saved.has_begun && saved.passed_to == 0 && saved.incarnation == 0 {
-            self.find_restored(led, producer, last).await?;
-        }
-        let after = last.map(|it| it.source_offset);
-        let mut next = after.map_or(Offset::ZERO, Offset::next);
-        let mut mark = None;
-        // A saved range with nothing to store counts only if the log reaches its start. Otherwise the messages before
-        // it would be skipped.
-        if (saved.passed_from..saved.passed_to).contains(&next.get()) {
-            next = Offset::new(saved.passed_to);
-            mark = saved.mark;
-        } else if let Some(last) = last {
-            mark = last.mark(led).await?;
-        }
+        let Start { after, mut next, mark } = self.find_start(led, producer, &saved).await?;
+        let recovery = Recovery::new(self, led, conflicts).await?;
+        let own_start = self.origin_start();
 
         let after_time = if next == Offset::ZERO { saved.after_time } else { None };
-        let want = CopyWant { mark, after_time, ..self.want(next) };
+        let published = (next < own_start).then(|| span(self.assignment.partition, &(own_start..Offset::MAX)));
+        let mut want = CopyWant { mark, after_time, published, recovered: recovery.wanted(), ..self.want(next) };
         let is_first_contact = want.from_start || want.after_time.is_some();
+        // The offsets of the ancestors are in the backlog.
+        if !is_first_contact {
+            next = next.max(own_start);
+            want.next = next.get();
+        }
         let (slot, first) = match self.open(want).await.map_err(CopyStatus::from) {
             Err(status) if status.state == State::Parted => {
                 if saved.accepted == State::Parted.name() {
                     return self.start_new_incarnation(mark).await;
                 }
                 self.update_progress(|progress| objections::raise(progress, State::Parted)).await?;
-                return Err(status);
+                return Err(CopyStatus { detail: format!("{}. {REFILL_ADVICE}", status.detail), ..status });
             }
             opened => opened?,
         };
@@ -111,68 +112,53 @@ impl Fetcher {
             .await?;
         }
 
-        let own = producer_of(self.stream.stored.identity, self.assignment.partition.get(), 0);
-        let local_writes = (conflicts != ConflictPolicy::All).then(|| LocalWrites::new(own, producer, &self.links));
+        let local_writes = (conflicts != ConflictPolicy::All).then(|| self.local_writes(producer));
         let link = &self.link()?.name;
-        let mut merge = Merge { fetcher: self, led, link, producer, conflicts, local_writes, after, next, mark };
+        let mut merge = Merge {
+            fetcher: self,
+            led,
+            link,
+            producer,
+            conflicts,
+            local_writes,
+            recovery,
+            own_start,
+            after,
+            next,
+            mark,
+        };
+        // The source has agreed to the position, so its log reaches the end of the backlog.
+        if let Some(backlog) = merge.recovery.backlog() {
+            drop(first);
+            drop(slot);
+            return Box::pin(merge.copy_backlog(backlog)).await;
+        }
         let Err(status) = merge.copy(slot, first).await;
         let _ = merge.save_passed_range().await;
         Err(status)
     }
 
-    /// Looks for messages of this merge in a restored log, which would otherwise be copied again. If there are some, it
-    /// saves their position and ends the attempt. `in_table` is what the table of producers has for `first`.
-    async fn find_restored(
-        &self,
-        led: &LedPartition,
-        first: ProducerId,
-        in_table: Option<LastMerged>,
-    ) -> Result<(), CopyStatus> {
-        let identity = self.assignment.source.identity;
-        let partition = self.assignment.source_partition;
-        let mut last = None;
-        let mut incarnation = 0;
-        let mut newest = 0;
-        while incarnation < newest + EMPTY_INCARNATIONS_MAX && led.status().log_end > Offset::ZERO {
-            incarnation += 1;
-            if let Some(found) = LastMerged::of(led, producer_of(identity, partition, incarnation)).await? {
-                last = Some(found);
-                newest = incarnation.min(INCARNATIONS_MAX);
-            }
-        }
-        if last.is_none() && in_table.is_none() {
-            let end = self.stream.agreed.partition(self.assignment.partition).map(|it| it.archive.local_start);
-            last = LastMerged::before(led, first, end.unwrap_or_default()).await?;
-        }
-        let Some(last) = last else { return Ok(()) };
-        let mark = last.mark(led).await?;
-        let incarnation = incarnation_of(last.producer);
-        let passed = |progress: &mut StoredFeed| {
-            progress.has_begun = true;
-            progress.incarnation = incarnation;
-            progress.passed_to = last.source_offset.next().get();
-            progress.mark = mark;
-        };
-        self.update_progress(passed).await?;
-        Err(waiting("the merge goes on behind the restored messages"))
+    /// An index of the records here that can beat those of `producer`.
+    fn local_writes(&self, producer: ProducerId) -> LocalWrites<'_> {
+        let own = producer_of(origins::own_origin(&self.stream.stored), self.assignment.partition.get(), 0);
+        LocalWrites::new(own, producer, &self.links)
     }
+}
 
-    /// After a parting, the offsets of the source mean other messages. So the merge goes on by time, under a new id.
-    async fn start_new_incarnation(&self, mark: Option<CopyMark>) -> Result<Infallible, CopyStatus> {
-        let incarnation = self.progress().incarnation + 1;
-        self.update_progress(|progress| {
-            progress.incarnation = incarnation;
-            progress.after_time = mark.map(|it| it.time).or(progress.after_time);
-            progress.passed_from = 0;
-            progress.passed_to = 0;
-            progress.mark = None;
-            progress.source_end = 0;
-            progress.objection.clear();
-            progress.accepted.clear();
-        })
-        .await?;
-        Err(waiting("the merge begins anew"))
-    }
+/// The writer's batches, with the terms that the partition checks as it appends. `after` keeps a batch from being
+/// stored twice, and moves on to the last one. The end of the index keeps it from replacing a write that was not
+/// compared.
+fn with_terms(
+    writer: MergeWriter,
+    after: &mut Option<Offset>,
+    local_writes: Option<&LocalWrites<'_>>,
+) -> Result<Vec<CheckedBatch>, CopyStatus> {
+    let compared_end = local_writes.and_then(|local_writes| local_writes.end);
+    let checked = |batch: EncodedBatch| {
+        let last = batch.producer().map(|it| merged_offset(it.epoch, it.base_sequence + batch.offset_count() - 1));
+        CheckedBatch::merged(batch, MergeTerms { after: std::mem::replace(after, last), compared_end })
+    };
+    Ok(writer.finish().map_err(invalid_batch)?.into_iter().map(checked).collect())
 }
 
 /// How an attempt to append merged batches has ended.
@@ -200,6 +186,32 @@ impl Merge<'_> {
         }
     }
 
+    /// Reads the source's log before the position again, for the other origins only. Then the attempt ends.
+    async fn copy_backlog(mut self, want: CopyWant) -> Result<Infallible, CopyStatus> {
+        let end = self.next.max(self.own_start);
+        let (slot, first) = self.fetcher.open(want).await?;
+        self.next = Offset::new(first.piece.start);
+        self.own_start = Offset::MAX;
+        let copied = self.copy_up_to(end, slot, first).await;
+        self.recovery.save_backlog(self.next..end).await?;
+        copied?;
+        Err(waiting("the merge goes on behind the messages of lost streams"))
+    }
+
+    async fn copy_up_to(&mut self, end: Offset, mut slot: Slot, mut first: ReceivedPiece) -> Result<(), CopyStatus> {
+        let fetcher = self.fetcher;
+        while self.next < end {
+            let round = fetcher.round(first, &mut slot).await?;
+            slot = fetcher.wait_until_stored(slot, self.store_round(&round.pieces)).await?;
+            drop(round);
+            if self.next >= end {
+                break;
+            }
+            first = slot.next().await?;
+        }
+        Ok(())
+    }
+
     /// Verifies and stores the pieces in their order, and records the offsets that the source has lost.
     async fn store_round(&mut self, pieces: &[ReceivedPiece]) -> Result<(), CopyStatus> {
         let mut batches = Vec::new();
@@ -219,6 +231,9 @@ impl Merge<'_> {
             end = next;
         }
         self.check_and_store(&batches, end).await?;
+        if pieces.last().is_some_and(|last| last.piece.next >= last.piece.end) {
+            self.recovery.on_caught_up();
+        }
         pieces.iter().for_each(|received| self.fetcher.on_stored(received, &batches));
         Ok(())
     }
@@ -240,6 +255,7 @@ impl Merge<'_> {
                 self.after = LastMerged::of(self.led, self.producer).await?.map(|last| last.source_offset);
             }
             self.local_writes.iter_mut().for_each(LocalWrites::end_round);
+            self.recovery.end_round();
         }
         self.mark = batches.last().zip(end.previous()).map(|(batch, last)| mark_in(batch, last)).or(self.mark);
         self.next = end;
@@ -303,12 +319,19 @@ impl Merge<'_> {
         since: Timestamp,
         latest: Timestamp,
     ) -> Result<Appended, CopyStatus> {
+        // The other origins come first, because the stamps of the source's own messages move the position past them.
+        if self.recovery.try_to_store(batches, latest).await? == Appended::Overtaken {
+            return Ok(Appended::Overtaken);
+        }
+        if batches.last().is_none_or(|last| last.header().end_offset() <= self.own_start) {
+            return Ok(Appended::All);
+        }
         if let Some(local_writes) = &mut self.local_writes {
             local_writes.catch_up(self.led, batches, since).await?;
         }
 
         let fetcher = self.fetcher;
-        let start = self.after.map_or(self.next, |after| after.next().max(self.next));
+        let start = self.after.map_or(self.next, |after| after.next().max(self.next)).max(self.own_start);
         let is_compacted = fetcher.settings().compact_enabled;
         let mut writer = MergeWriter::new(self.producer, fetcher.links.local().now(), is_compacted);
         let mut lost_count = 0;
@@ -327,17 +350,11 @@ impl Merge<'_> {
             }
             None
         };
-        batches.iter().try_for_each(|batch| writer.add(batch, start, &mut origin_of)).map_err(invalid_batch)?;
-
-        // The partition checks these terms as it appends: `after` keeps a batch from being stored twice, and
-        // `compared_end` keeps it from replacing a write that the index has not seen.
+        for batch in batches.iter().filter(|batch| !batch.is_merged()) {
+            writer.add(batch, start, &mut origin_of).map_err(invalid_batch)?;
+        }
         let mut after = self.after;
-        let compared_end = self.local_writes.as_ref().and_then(|local_writes| local_writes.end);
-        let with_terms = |batch: EncodedBatch| {
-            let last = batch.producer().map(|it| merged_offset(it.epoch, it.base_sequence + batch.offset_count() - 1));
-            CheckedBatch::merged(batch, MergeTerms { after: std::mem::replace(&mut after, last), compared_end })
-        };
-        let merged = Vec::from_iter(writer.finish().map_err(invalid_batch)?.into_iter().map(with_terms));
+        let merged = with_terms(writer, &mut after, self.local_writes.as_ref())?;
 
         // The losers are reported first. The append moves the position past them, so a crash would lose the reports.
         if !reports.is_empty() {

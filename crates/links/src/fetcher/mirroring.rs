@@ -5,12 +5,12 @@ use std::ops::Range;
 
 use liftbridge_broker::{CheckedBatch, LedPartition};
 use liftbridge_commitlog::{Batch, EncodedBatch};
-use liftbridge_metadata_raft::{Command, PartitionName, TrimPartition};
 use liftbridge_proto::v1::{CopyMark, CopyPiece, CopyStop, CopyWant, Gap, Gaps};
 use liftbridge_types::{Offset, Timestamp};
 
 use super::{Fetcher, FetcherMode, invalid_batch, not_stored, stable_end, verified_batches};
 use crate::copy_call::{ReceivedPiece, Slot};
+use crate::deletes::Deletion;
 use crate::local_log::mark_before;
 use crate::rules::gaps::{self, Divergence};
 use crate::state::{CopyStatus, State, waiting};
@@ -23,7 +23,6 @@ impl Fetcher {
     /// Copies from the end of this log on, until something fails.
     pub(super) async fn mirror(&self, led: &LedPartition) -> Result<Infallible, CopyStatus> {
         let mut end = stable_end(led).await?;
-        self.stats.lock().restore_lag(end..Offset::new(self.progress().source_end));
         let (mut slot, mut first) = self.open_at(led, end).await?;
         if end == Offset::ZERO {
             end = Offset::new(first.piece.start);
@@ -34,9 +33,31 @@ impl Fetcher {
             if let (FetcherMode::Switch { generation }, Some(last)) = (self.assignment.mode, round.pieces.last()) {
                 self.check_switch(&last.piece, generation).await?;
             }
+            let deleted = round.pieces.last().map_or(Offset::ZERO, |last| self.deleted_before(&last.piece));
             drop(round);
-            first = slot.next().await?;
+            first = self.next_piece(&mut slot, deleted, end).await?;
         }
+    }
+
+    /// Follows a deletion in the source, and waits for the next piece.
+    async fn next_piece(&self, slot: &mut Slot, deleted: Offset, end: Offset) -> Result<ReceivedPiece, CopyStatus> {
+        loop {
+            let version = self.links.local().version();
+            if self.follow_deletion(deleted, end).await? == Deletion::Followed {
+                return slot.next().await;
+            }
+            tokio::select! {
+                biased;
+                received = slot.next() => return received,
+                Some(_) = self.links.local().version_after(version) => {}
+            }
+        }
+    }
+
+    /// A source cannot delete anything here unless the operator has allowed that.
+    fn deleted_before(&self, piece: &CopyPiece) -> Offset {
+        let follows_deletes = self.assignment.source.options.as_ref().is_some_and(|it| it.follows_deletes);
+        if follows_deletes { Offset::new(piece.deleted_before) } else { Offset::ZERO }
     }
 
     async fn mirror_round(
@@ -55,7 +76,7 @@ impl Fetcher {
             // A piece with offsets and no batches says that the source has lost them.
             if batches.is_empty() && next > *end {
                 self.store(&mut pending).await?;
-                self.skip_lost(led, *end..next).await?;
+                self.skip_lost(led, *end..next, self.deleted_before(&received.piece)).await?;
             }
             pending.push((received, batches));
             *end = next;
@@ -82,7 +103,11 @@ impl Fetcher {
 
         let agree = |state: &mut PartitionState| {
             state.gaps = first.piece.gaps.clone();
+            state.keep_hidden_in_gaps();
             state.stored.knows_gaps = is_adopted;
+            if is_first_contact {
+                state.stored.first_copied = first.piece.start;
+            }
             state.stored.compared_after = self.stream.stored.source_changes;
         };
         self.links.update_partition_state(&self.stream, partition, agree).await?;
@@ -132,20 +157,21 @@ impl Fetcher {
         Ok(())
     }
 
-    /// A new mirror begins at the source's start.
+    /// A new mirror begins at the source's start, or where `--start` says.
     async fn begin_at(&self, start: Offset) -> Result<(), CopyStatus> {
-        let stream = self.stream.agreed.name.clone();
-        let stream_id = self.stream.agreed.id;
         if start == Offset::ZERO {
             return self.update_progress(|progress| progress.has_begun = true).await;
         }
-        let partition = PartitionName { stream, stream_id, partition: self.assignment.partition };
-        Ok(self.links.local().commit(Command::TrimPartition(TrimPartition { partition, start })).await?)
+        self.trim(start).await
     }
 
     /// Fills the offsets that the source has lost, so that later messages keep their offsets.
-    async fn skip_lost(&self, led: &LedPartition, lost: Range<Offset>) -> Result<(), CopyStatus> {
-        self.record_missed(&lost).await?;
+    async fn skip_lost(&self, led: &LedPartition, lost: Range<Offset>, deleted: Offset) -> Result<(), CopyStatus> {
+        // What this mirror would delete anyway is no loss.
+        let missed = lost.start.max(deleted)..lost.end;
+        if !missed.is_empty() {
+            self.record_missed(&missed).await?;
+        }
         let time = mark_before(led, lost.start).await?.map_or(0, |mark| mark.time.saturating_add(1));
         self.append_gap(lost, Some(Timestamp::from_nanos(time))).await
     }
@@ -156,9 +182,12 @@ impl Fetcher {
             return Ok(());
         }
 
-        // Only a source that this very switch has demoted can promise that no message follows. It reads its role when a
-        // slot opens, so this attempt ends and the next one asks again.
+        // Only a source that this very switch has demoted can promise that no message follows. It sends a piece then.
         if last.final_in != Some(generation) {
+            if last.ends.is_some() {
+                return Ok(());
+            }
+            // An older source reads its role only when a slot opens, so this attempt ends and the next one asks again.
             return Err(State::Switching.because("the source still takes publishers, or has an open transaction"));
         }
         Ok(self

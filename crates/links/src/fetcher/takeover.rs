@@ -7,8 +7,9 @@ use liftbridge_proto::v1::{Gap, StoredTakeover};
 use liftbridge_types::Offset;
 
 use super::{Fetcher, stable_end};
-use crate::facts::takeover_text;
 use crate::local_log::mark_before;
+use crate::losses::{Loss, takeover_text};
+use crate::rules::backlogs;
 use crate::state::{CopyStatus, State};
 use crate::stored::PartitionState;
 
@@ -38,6 +39,7 @@ impl Fetcher {
             // The end of this source says nothing about a later one.
             for progress in &mut state.stored.feeds {
                 progress.source_end = 0;
+                progress.backlog = None;
             }
         };
         self.links.update_partition_state(&self.stream, partition, set_ready).await?;
@@ -54,6 +56,12 @@ impl Fetcher {
         generation: u64,
         skipped: u64,
     ) -> Result<Gap, CopyStatus> {
+        let partition = self.assignment.partition;
+        self.note_position(end);
+        self.survey().await;
+        let missed = backlogs::missed(&self.progress(), &self.links.partition_state(&self.stream, partition).gaps);
+        let loss = Loss::of_partition(&self.stats.lock().backlog(self.links.local().now()), missed);
+
         // The skipped offsets count from the source's last known end, because this mirror may have copied far less.
         let known_end = Offset::new(self.progress().source_end).max(self.stats.lock().source_end).max(end);
         let gap_end = if skipped == 0 { end } else { known_end.plus(skipped) };
@@ -61,7 +69,8 @@ impl Fetcher {
         let summary = StoredTakeover {
             copied_end: end.get(),
             last_time: mark_before(led, end).await?.map(|mark| mark.time),
-            missing: known_end.since(end),
+            missing: loss.count(),
+            is_partial: loss.is_partial,
             next_offset: gap.end,
         };
 
@@ -76,10 +85,9 @@ impl Fetcher {
             state.keep_strays_in_gaps();
             // An empty gap is saved too: it tells the former source where its strays begin.
             state.gaps.push(gap);
-            state.stored.taken_over = takeover_text(summary);
+            state.stored.taken_over = takeover_text(summary, loss);
             state.stored.takeover = Some(summary);
         };
-        let partition = self.assignment.partition;
         self.links.update_partition_state(&self.stream, partition, save).await?;
         Ok(self.links.partition_state(&self.stream, partition).gaps.pop().unwrap_or(gap))
     }

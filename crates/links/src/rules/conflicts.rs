@@ -51,6 +51,12 @@ pub(crate) fn incarnation_of(producer: ProducerId) -> u32 {
     u32::try_from(producer.get() % (1 << INCARNATION_BITS)).unwrap_or_default()
 }
 
+/// The id of the same partition after so many partings.
+pub(crate) fn with_incarnation(producer: ProducerId, incarnation: u32) -> ProducerId {
+    let first = producer.get() >> INCARNATION_BITS << INCARNATION_BITS;
+    ProducerId::stored(first | u64::from(incarnation % (1 << INCARNATION_BITS)))
+}
+
 /// The greater one wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Version {

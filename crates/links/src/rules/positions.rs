@@ -29,6 +29,20 @@ pub(crate) fn capped(theirs: &Positions, log_of: impl Fn(u32) -> Option<Range<Of
     theirs.offsets.iter().filter_map(cap).collect()
 }
 
+/// Moves the positions before the start of the mirror to that start, and returns whether there were any. Kafka's
+/// clients would otherwise jump to the end.
+pub(crate) fn raise_to_start(positions: &mut Positions, log_of: impl Fn(u32) -> Option<Range<Offset>>) -> bool {
+    let mut has_raised = false;
+    for (partition, offset) in &mut positions.offsets {
+        let Some(log) = log_of(*partition) else { continue };
+        // A cursor names the last message that was processed.
+        let first = kafka_offset(log.start) - i64::from(positions.kind == PositionKind::Cursor);
+        has_raised |= *offset < first;
+        *offset = first.max(*offset);
+    }
+    has_raised
+}
+
 /// The source's queue, with no state beyond what the mirror has. A state that ends at the position adds nothing to it.
 pub(crate) fn capped_queue(theirs: &Positions, log_of: impl Fn(u32) -> Option<Range<Offset>>) -> QueueDefinition {
     let offsets = capped(theirs, &log_of);
@@ -48,6 +62,10 @@ pub(crate) enum OwnPositions {
     Keep,
     /// This is a former source, and the group may have moved to the new one.
     FollowMovedGroup,
+    /// This is a former source, and a failover has stopped the queue here.
+    Replace,
+    /// This is the new source after a switch, and the group may still work in the former one.
+    AwaitGroup,
 }
 
 /// The terms on which a group here gets the source's positions. `None` if it keeps its own, because the source's could
@@ -57,17 +75,29 @@ pub(crate) fn copy_mode(
     own: Option<&Positions>,
     own_positions: OwnPositions,
 ) -> Option<PositionCopy> {
-    let replaces_own = own_positions == OwnPositions::FollowMovedGroup && theirs.is_own;
+    // A queue has moved with the switch, and a group that the switch has not copied belongs to the other cluster.
+    let may_come = theirs.kind != PositionKind::Queue && theirs.is_own && own.is_some();
+    let replaces_own = match own_positions {
+        OwnPositions::AwaitGroup if !may_come => return None,
+        OwnPositions::Keep | OwnPositions::AwaitGroup => false,
+        OwnPositions::FollowMovedGroup => theirs.is_own,
+        OwnPositions::Replace => true,
+    };
     (replaces_own || own.is_none_or(|own| !own.is_own)).then_some(PositionCopy { replaces_own })
 }
 
 /// Those of the `wanted` positions that have to be stored. A queue begins anew, so it needs all or none.
 pub(crate) fn changed(wanted: Positions, own: Option<&Positions>) -> Option<Positions> {
-    let Some(own) = own else { return Some(wanted).filter(|it| !it.offsets.is_empty()) };
+    // A queue that takes reports has no offsets in the streams of its subscribers.
+    let Some(own) = own else { return Some(wanted).filter(|it| !it.offsets.is_empty() || it.queue.takes_reports()) };
     let mut offsets = wanted.offsets.clone();
     offsets.retain(|id, offset| (own.offsets.get(id), own.texts.get(id)) != (Some(offset), wanted.texts.get(id)));
     if wanted.kind == PositionKind::Queue {
         return (!offsets.is_empty() || own.queue.settings != wanted.queue.settings).then_some(wanted);
+    }
+    // An equal position that was committed here becomes a copy too. Otherwise the group would seem to work here.
+    if own.is_own {
+        offsets.clone_from(&wanted.offsets);
     }
     (!offsets.is_empty()).then_some(Positions { offsets, ..wanted })
 }

@@ -19,11 +19,11 @@
 //!
 //! **A rejoin** is an operator's decision that this cluster gives way: see [`may_follow`] and [`become_mirror`].
 //!
-//! `failover` begins each of them, `controller::handovers` drives them, and `rules::gaps` finds the strays afterwards.
+//! `failover` begins each of them, `controller` drives them, and `rules::gaps` finds the strays afterwards.
 
 use std::collections::BTreeSet;
 
-use liftbridge_broker::{LinkError, LinkRefusal};
+use liftbridge_broker::{LinkError, LinkRefusal, SwitchPhase};
 use liftbridge_proto::v1::stored_stream::Handover;
 use liftbridge_proto::v1::{DemoteRequest, SourceStream, StoredSource, StoredStream};
 use liftbridge_types::NAME_BYTES_MAX;
@@ -38,8 +38,9 @@ const GROUP_BYTES_MAX: usize = 2048;
 /// Checks what any user with `AlterStream` can send, before the metadata stores it.
 fn check_bounds(asked: &DemoteRequest) -> Result<(), LinkError> {
     let names_fit = asked.cluster_id.len().max(asked.callers_stream.len()) <= NAME_BYTES_MAX;
-    let groups_fit =
-        asked.own_groups.len() <= OWN_GROUPS_MAX && asked.own_groups.iter().all(|it| it.len() <= GROUP_BYTES_MAX);
+    let groups_fit = [&asked.own_groups, &asked.moved_queues]
+        .iter()
+        .all(|groups| groups.len() <= OWN_GROUPS_MAX && groups.iter().all(|it| it.len() <= GROUP_BYTES_MAX));
     if names_fit && groups_fit && asked.generation <= GENERATION_MAX {
         return Ok(());
     }
@@ -125,7 +126,9 @@ pub(crate) fn demote(own: &mut StoredStream, asked: &DemoteRequest, link: LinkTo
     become_mirror(own, &asked.cluster_id, &asked.callers_stream, asked.generation);
     if is_switch {
         own.demoted_in = Some(asked.generation);
+        own.awaits_new_source = true;
     }
+    own.stopped_queues.clone_from(&asked.moved_queues);
     own.own_groups.clone_from(&asked.own_groups);
     Ok(())
 }
@@ -142,10 +145,35 @@ fn reopen(own: &mut StoredStream, asked: &DemoteRequest) {
     // A stream that is still writable takes the generation too, in case the request that demotes it is on its way.
     if was_demoted || own.mirrored.is_none() {
         own.generation = own.generation.max(asked.generation);
+    }
+    if was_demoted {
         own.mirrored = None;
         own.handover = None;
-        own.demoted_in = None;
+        own.switch = None;
+        forget_demotion(own);
     }
+}
+
+fn forget_demotion(own: &mut StoredStream) {
+    own.demoted_in = None;
+    own.awaits_new_source = false;
+    own.stopped_queues.clear();
+}
+
+/// Ends a switch that was given up, once its source is open again.
+pub(crate) fn end_given_up(own: &mut StoredStream) {
+    if let Some(Handover::GivesUp(reason)) = own.handover.take_if(|it| matches!(it, Handover::GivesUp(_))) {
+        own.failed_switch = reason;
+        own.moved_queues.clear();
+    }
+}
+
+/// What the publishers that a stream refuses can expect.
+pub(crate) fn switch_phase(own: &StoredStream) -> Option<SwitchPhase> {
+    if own.handover.is_some() || own.awaits_new_source {
+        return Some(SwitchPhase::UnderWay);
+    }
+    own.demoted_in.map(|_| SwitchPhase::MovedAway)
 }
 
 /// Whether an operator may make a stream the mirror of this copy in another cluster.
@@ -180,7 +208,11 @@ pub(crate) fn may_follow(own: &StoredStream, other: &SourceStream, own_cluster: 
 /// Makes a stream a read-only copy of `stream` in that cluster. Its own handover ends, so it is not promoted later.
 pub(crate) fn become_mirror(own: &mut StoredStream, cluster_id: &str, stream: &str, generation: u64) {
     own.was_source |= own.mirrored.is_none();
-    let options = own.mirrored.as_ref().and_then(|before| before.options.clone());
+    // A stream that was a mirror before gets its options back. Without `--unencrypted`, its copy might stop.
+    let options = own.mirrored.as_ref().or(own.former_source.as_ref()).and_then(|before| before.options.clone());
+    own.former_source = None;
+    own.switch = None;
+    own.moved_queues.clear();
     let cluster_id = cluster_id.to_owned();
     let stream = stream.to_owned();
     let identity = own.identity;
@@ -190,6 +222,7 @@ pub(crate) fn become_mirror(own: &mut StoredStream, cluster_id: &str, stream: &s
     set_source(own, StoredSource { cluster_id, stream, identity, options, ..StoredSource::default() });
     own.generation = generation;
     own.demoted_in = None;
+    own.awaits_new_source = false;
     own.handover = None;
 }
 
@@ -207,6 +240,7 @@ pub(crate) fn begin(own: &mut StoredStream, handover: Handover) {
     // Otherwise the end of an earlier switch could reopen the stream while its partitions append their gaps.
     if matches!(handover, Handover::TakesOver(_)) {
         own.demoted_in = None;
+        own.switch = None;
     }
     own.generation += 1;
     own.handover = Some(handover);
@@ -224,11 +258,12 @@ pub(crate) fn promote(own: &mut StoredStream) {
 
     // A switch has demoted the source already. After a takeover, that is still to be done.
     if matches!(handover, Some(Handover::TakesOver(_))) {
-        own.rival = former;
+        own.rival.clone_from(&former);
         own.rival_in = own.generation;
     }
+    own.former_source = former;
     own.was_source = false;
-    own.demoted_in = None;
+    forget_demotion(own);
 }
 
 /// The request that a stream sends to its source during a switch, or to its competing source after a takeover.
@@ -243,6 +278,7 @@ pub(crate) fn request(own: &StoredStream, name: &str, to: &StoredSource, cluster
         needs_link: matches!(own.handover, Some(Handover::SwitchesUntil(_))),
         opens: matches!(own.handover, Some(Handover::GivesUp(_))),
         own_groups: own.own_groups.clone(),
+        moved_queues: own.moved_queues.clone(),
     }
 }
 

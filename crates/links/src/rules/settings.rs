@@ -1,10 +1,10 @@
 //! Which settings of its source a stream gets. They are the applied ones, because the servers' defaults may differ.
 
-use liftbridge_proto::v1::LinkPattern;
+use liftbridge_proto::v1::{LinkPattern, StoredSource, StoredStream};
 use liftbridge_types::{SchemaSettings, SettingDefinition, SettingOverrides, StreamSettings, TopicConfigs};
 
-/// The settings that a source describes to its mirrors. A mirror does not follow `encryption`. It only needs to know of
-/// it, so that the copy of an encrypted stream is not stored in plain text by mistake.
+/// The settings that a source describes to its mirrors. `encryption` follows by a rule of its own: a link turns it on,
+/// and never off.
 pub(crate) fn exported(applied: &StreamSettings) -> SettingOverrides {
     SettingOverrides { encryption: Some(applied.encryption), ..applied.for_mirror() }
 }
@@ -31,6 +31,66 @@ pub(crate) fn changes_to_follow(
         kept.remove_from(&mut changes);
     }
     changes
+}
+
+/// The options of a mirror, with all settings that it keeps local. `None` if the stream is no mirror.
+pub(crate) fn mirror_options(stream: &StoredStream) -> Option<LinkPattern> {
+    let mut options = stream.mirrored.as_ref()?.options.clone().unwrap_or_default();
+    // Otherwise the short retention of a mirror would empty its former source after a switch.
+    if stream.was_source {
+        options.own_settings.extend_from_slice(&stream.own_settings);
+    }
+    Some(options)
+}
+
+/// Whether the operator lets this cluster store the source's encrypted messages as plain text.
+pub(crate) fn allows_plain_text(source: &StoredSource) -> bool {
+    source.options.as_ref().is_some_and(|options| options.is_unencrypted)
+}
+
+/// Why a client must not change the settings of a stream in this way. The link sets other changes back, but it cannot
+/// undo what these do meanwhile.
+pub(crate) fn objection(stream: &StoredStream, present: &StreamSettings, wanted: &StreamSettings) -> Option<String> {
+    let mut sources = stream.mirrored.iter().chain(&stream.merged);
+    if present.encryption && !wanted.encryption && sources.any(|it| it.is_encrypted && !allows_plain_text(it)) {
+        return Some(
+            "the stream copies encrypted messages: first repeat `links mirror` or `links merge` with `--unencrypted`"
+                .to_owned(),
+        );
+    }
+
+    let options = mirror_options(stream)?;
+    let is_own = |name: &str| {
+        options.own_settings.iter().any(|own| SettingDefinition::named(own).is_ok_and(|own| own.name == name))
+    };
+    let name = removing_changes(present, wanted).into_iter().find(|name| !is_own(name))?;
+    Some(format!(
+        "the stream is a mirror, and would lose messages that its source has: change `{name}` there, or first repeat \
+         `links mirror` with `--own {name}`"
+    ))
+}
+
+/// The names of the settings whose change removes messages.
+fn removing_changes(present: &StreamSettings, wanted: &StreamSettings) -> Vec<&'static str> {
+    let mut names = Vec::new();
+    if is_lowered(present.retention_max_bytes, wanted.retention_max_bytes) {
+        names.push("retention-max-bytes");
+    }
+    if is_lowered(present.retention_max_messages, wanted.retention_max_messages) {
+        names.push("retention-max-messages");
+    }
+    if is_lowered(present.retention_max_age, wanted.retention_max_age) {
+        names.push("retention-max-age");
+    }
+    if wanted.compact_enabled && !present.compact_enabled {
+        names.push("compact-enabled");
+    }
+    names
+}
+
+/// `None` stands for no limit.
+fn is_lowered<T: Ord>(present: Option<T>, wanted: Option<T>) -> bool {
+    wanted.is_some_and(|wanted| present.is_none_or(|present| wanted < present))
 }
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
 //! The source's side of a `Copy` call. Each partition has a task, and they take turns at the caller's credit.
 
+mod ends;
+
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::fmt::Display;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ use tonic::Status;
 use crate::Links;
 use crate::local_log::{READ_BYTES_MAX, mark_at, new_reader_id};
 use crate::remote::wrong_cluster;
-use crate::rules::{gaps, marks};
+use crate::rules::{gaps, marks, origins};
 use crate::state::{CopyStatus, PAUSED_IN_SOURCE, State, waiting};
 use crate::stored::Stream;
 
@@ -168,7 +169,10 @@ fn out_of_memory(memory: &Claim) -> CopyStatus {
 }
 
 fn memory_bytes(want: &CopyWant) -> usize {
-    size_of::<CopyWant>() + want.stream.len() + want.gaps.as_ref().map_or(0, |it| size_of_val(&it.gaps[..]))
+    size_of::<CopyWant>()
+        + want.stream.len()
+        + size_of_val(&want.recovered[..])
+        + want.gaps.as_ref().map_or(0, |it| size_of_val(&it.gaps[..]))
 }
 
 impl Sender {
@@ -206,7 +210,11 @@ impl Sender {
         let (stream, led) = self.find(want, allowed)?;
         let mut next = match want.after_time {
             Some(time) => {
-                led.first_stored_at(Timestamp::from_nanos(time.saturating_add(1))).await.map_err(unreadable)?
+                // The messages of an open transaction are still to come, whatever their time.
+                led.first_stored_at(Timestamp::from_nanos(time.saturating_add(1)))
+                    .await
+                    .map_err(unreadable)?
+                    .min(led.readable_end())
             }
             None if want.from_start => led.status().log_start,
             None => self.compare(want, &stream, &led).await?,
@@ -214,11 +222,18 @@ impl Sender {
         // It tells the caller that the logs agree.
         self.send_plain(self.piece(want, &stream, &led, next..next)).await?;
         let reader = new_reader_id();
+        let mut told_deleted = Offset::ZERO;
         loop {
-            let changed = pin!(led.changed());
             match led.has_more(next).await {
-                Ok(true) => next = self.send_next(want, &stream, &led, next, reader).await?,
-                Ok(false) => changed.await,
+                Ok(true) => {
+                    let sent_end = parking_lot::Mutex::new(next);
+                    next = tokio::select! {
+                        biased;
+                        sent = self.send_next(want, &stream, &led, &sent_end, reader) => sent?,
+                        never = self.tell_if_stalled(want, &stream, &led, &sent_end) => match never {},
+                    };
+                }
+                Ok(false) => self.wait_for_more(want, &stream, &led, next, &mut told_deleted).await?,
                 Err(ReadFailure::OutOfRange) if next < led.status().log_start => {
                     let start = std::mem::replace(&mut next, led.status().log_start);
                     self.send_plain(self.piece(want, &stream, &led, start..next)).await?;
@@ -235,7 +250,7 @@ impl Sender {
         self.links.check_ready().map_err(CopyStatus::from)?;
         let gone = || State::SourceGone.because("the source has no such stream or partition");
         let stream = self.links.stream(&want.stream).filter(|it| self.links.is_linkable(it.name())).ok_or_else(gone)?;
-        if stream.stored.identity != want.identity {
+        if !origins::is_wanted_stream(want, &stream.stored) {
             return Err(State::Recreated.because("the source has another stream of this name").into());
         }
         let Some(agreed) = PartitionId::new(want.partition).and_then(|id| stream.agreed.partition(id)) else {
@@ -323,22 +338,34 @@ impl Sender {
         let start = offsets.start.get();
         let next = offsets.end.get();
         let final_in = is_final.then_some(stream.stored.generation);
-        CopyPiece { slot: want.slot, start, next, end: end.get(), final_in, gaps, ..CopyPiece::default() }
+        CopyPiece {
+            slot: want.slot,
+            is_encrypted: self.links.is_encrypted(stream.name()),
+            deleted_before: self.links.deleted_before(want, stream, led.id().1).get(),
+            start,
+            next,
+            end: end.get(),
+            final_in,
+            gaps,
+            ends: Some(self.ends(want, stream, led)),
+            ..CopyPiece::default()
+        }
     }
 
     async fn send_plain(&self, piece: CopyPiece) -> Result<(), CopyStop> {
         self.answers.send(Ok(piece)).await.map_err(|_| waiting("the caller has left").into())
     }
 
-    /// Sends one read. Returns the offset after it.
+    /// Sends one read from `sent_end` on, and moves that with its last part. Returns the offset after the read.
     async fn send_next(
         &self,
         want: &CopyWant,
         stream: &Stream,
         led: &LedPartition,
-        start: Offset,
+        sent_end: &parking_lot::Mutex<Offset>,
         reader: ReadClient,
     ) -> Result<Offset, CopyStop> {
+        let start = *sent_end.lock();
         let send_state = self.send_state.lock().await;
         let bytes_max = self.wait_for_credit(&send_state).await.clamp(PART_BYTES_MAX, READ_BYTES_MAX);
         let mut memory = self.caller.claim_for_deliveries();
@@ -346,7 +373,9 @@ impl Sender {
 
         // A read that waits for the archive gives up its turn and its memory, so the other partitions go on.
         let turn = Turn { send_state, memory };
-        let (read, Turn { mut send_state, mut memory }) = match led.read_for_copy(start, bytes_max, reader, turn).await
+        let (mut read, Turn { mut send_state, mut memory }) = match led
+            .read_for_copy(start, bytes_max, reader, turn)
+            .await
         {
             Ok(ReadOutcome::Ready(read, turn)) => (read, turn),
             Ok(ReadOutcome::Waited) => return Ok(start),
@@ -356,6 +385,8 @@ impl Sender {
             }
             Err(failure) => return Err(unreadable(failure)),
         };
+        self.links.check_same_origin(want, stream)?;
+        self.links.leave_out_strays(stream, led.id().1, &mut read.batches).map_err(unreadable)?;
         let OutgoingBatches { mut bytes, end, message_count, is_compressed } =
             OutgoingBatches::of(&read.batches, start, want).map_err(unreadable)?;
         drop(read);
@@ -384,6 +415,7 @@ impl Sender {
             permit.send(Ok(CopyPiece { batches, goes_on: !rest.is_empty(), ..piece.clone() }));
             if rest.is_empty() {
                 drop(rest);
+                *sent_end.lock() = end;
                 futures_util::future::OptionFuture::from(delay).await;
                 return Ok(end);
             }
@@ -421,8 +453,8 @@ impl OutgoingBatches {
                 }
                 break;
             }
-            // What a merge has brought makes no second hop. Its header still tells the offsets and times.
-            let batch = if want.is_merge && batch.is_merged() { batch.emptied() } else { batch.clone() };
+            // The header of a batch that stays behind still tells its offsets and times.
+            let batch = if want.is_merge && !origins::travels(batch, want) { batch.emptied() } else { batch.clone() };
             let Some(batch) = batch.part(&(start..Offset::MAX))?.map(Batch::into_plain).transpose()? else { continue };
             all.bytes.extend_from_slice(batch.bytes());
             all.is_compressed &= batch.codec() != Codec::None;

@@ -7,7 +7,7 @@ use liftbridge_broker::{LinkError, QueueReplays};
 use liftbridge_gate::{Caller, Need};
 use liftbridge_proto::v1::{CopiedReplays, CopiedStreamEnds};
 
-use super::states_to_wire;
+use super::positions::states_to_wire;
 use crate::Links;
 use crate::controller::SyncMode;
 
@@ -65,7 +65,7 @@ impl Links {
     }
 
     /// A stream is left out if one of its leaders does not answer.
-    async fn message_ends(&self, names: &BTreeSet<String>) -> BTreeMap<String, CopiedStreamEnds> {
+    pub(super) async fn message_ends(&self, names: &BTreeSet<String>) -> BTreeMap<String, CopiedStreamEnds> {
         let streams = Vec::from_iter(names.iter().filter_map(|name| Some(self.stream(name)?.agreed)));
         let mut partitions = BTreeSet::new();
         for stream in &streams {

@@ -96,6 +96,7 @@ fn activity_of(event: &ClusterEvent, streams: &Streams) -> Option<Activity> {
         ClusterEvent::PartitionsReassigned(_)
         | ClusterEvent::PartitionTrimmed(_)
         | ClusterEvent::PartitionsArchived(_)
+        | ClusterEvent::OffsetsHidden(_)
         | ClusterEvent::StreamAltered(_)
         | ClusterEvent::PartitionsAdded(_)
         | ClusterEvent::NodeChanged { .. }

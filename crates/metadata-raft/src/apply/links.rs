@@ -1,8 +1,8 @@
 //! Changes links and linked streams.
 
-use crate::cluster_event::ClusterEvent;
+use crate::cluster_event::{ChangedPartitions, ClusterEvent};
 use crate::cluster_state::ClusterState;
-use crate::command::{AlterStream, ChangeLinked, LinkCommand};
+use crate::command::{AlterStream, ChangeLinked, DeleteStream, LinkCommand};
 use crate::log_index::LogIndex;
 use crate::rejection::Rejection;
 use crate::state::{LinkEntry, Linked, LinkedPartition};
@@ -28,6 +28,15 @@ impl ClusterState {
                 self.links.streams.insert(name, Linked { entry: LinkEntry { version, value }, ..Linked::default() });
                 Ok(events)
             }
+            LinkCommand::Replace { stream, entry } => {
+                check(self.links.streams.get(&stream.name).map(|it| &it.entry), &entry)?;
+                // On a copy, because a creation that is refused must not leave the stream deleted.
+                let mut next = self.clone();
+                let mut events = next.delete_stream(index, &DeleteStream { name: stream.name.clone() })?;
+                events.extend(next.change_links(index, LinkCommand::Create { stream, value: entry.value })?);
+                *self = next;
+                Ok(events)
+            }
             LinkCommand::Change(ChangeLinked { name, stream_id, entry, partitions, changes }) => {
                 self.streams.get(name.as_str()).filter(|it| it.id == stream_id).ok_or(Rejection::StreamNotFound)?;
                 let present = self.links.streams.get(&name);
@@ -35,17 +44,27 @@ impl ClusterState {
                 for (id, new) in &partitions {
                     check(present.and_then(|it| Some(&it.partitions.get(id)?.entry)), &new.entry)?;
                 }
+                let hides_others =
+                    partitions.iter().filter(|(id, new)| new.hidden != self.links.hidden(name.as_str(), *id));
+                let changed = Vec::from_iter(hides_others.map(|(id, _)| *id));
+                let mut events = Vec::new();
+                if !changed.is_empty() {
+                    let changed = ChangedPartitions { stream: stream_id, name: name.clone(), partitions: changed };
+                    events.push(ClusterEvent::OffsetsHidden(changed));
+                }
+
                 let linked = self.links.streams.entry(name.clone()).or_default();
                 if let Some(entry) = entry {
                     linked.entry = LinkEntry { version, ..entry };
                 }
-                for (id, LinkedPartition { entry, gaps }) in partitions {
-                    linked.partitions.insert(id, LinkedPartition { entry: LinkEntry { version, ..entry }, gaps });
+                for (id, partition) in partitions {
+                    let entry = LinkEntry { version, ..partition.entry };
+                    linked.partitions.insert(id, LinkedPartition { entry, ..partition });
                 }
-                if changes == Default::default() {
-                    return Ok(Vec::new());
+                if changes != Default::default() {
+                    events.extend(self.alter_stream(index, &AlterStream { name, changes, unset: Vec::new() })?);
                 }
-                self.alter_stream(index, &AlterStream { name, changes, unset: Vec::new() })
+                Ok(events)
             }
         }
     }
@@ -53,4 +72,62 @@ impl ClusterState {
 
 fn check(present: Option<&LinkEntry>, new: &LinkEntry) -> Result<(), Rejection> {
     (present.map_or(0, |it| it.version) == new.version).then_some(()).ok_or(Rejection::Stale)
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_types::{Offset, PartitionId, SettingOverrides, StreamName, Subject, Timestamp};
+
+    use super::*;
+    use crate::apply::testing::Cluster;
+    use crate::codec::{decode_snapshot, encode_snapshot};
+    use crate::command::{Command, CreateStream, FAILOVER_LEVEL, ReplicaCount};
+
+    fn orders(replicas: u32) -> CreateStream {
+        CreateStream {
+            name: StreamName::new("orders").unwrap(),
+            subject: Subject::new("orders").unwrap(),
+            group: None,
+            partitions: 1,
+            replicas: ReplicaCount::Exactly(replicas),
+            overrides: SettingOverrides::default(),
+            at: Timestamp::EPOCH,
+        }
+    }
+
+    fn with_orders() -> Cluster {
+        let mut cluster = Cluster::of(3);
+        cluster.state.feature_level = FAILOVER_LEVEL;
+        cluster.done(Command::from(LinkCommand::Create { stream: orders(1), value: "old".into() }));
+        cluster
+    }
+
+    #[test]
+    fn a_replacement_that_is_stale_or_refused_deletes_nothing() {
+        let before = with_orders().state;
+        let present = before.links.streams["orders"].entry.clone();
+        for (stream, entry) in [(orders(1), LinkEntry::default()), (orders(4), present)] {
+            let mut state = before.clone();
+            assert!(state.change_links(LogIndex::new(1000), LinkCommand::Replace { stream, entry }).is_err());
+            assert_eq!(state, before);
+        }
+    }
+
+    #[test]
+    fn hidden_offsets_need_their_level_and_outlast_a_snapshot() {
+        let mut cluster = with_orders();
+        let hidden = vec![Offset::new(2)..Offset::new(4), Offset::new(7)..Offset::new(8)];
+        let partition = LinkedPartition { hidden: hidden.clone(), ..LinkedPartition::default() };
+        let command = Command::from(LinkCommand::Change(ChangeLinked {
+            name: orders(1).name,
+            stream_id: cluster.state.streams.get("orders").unwrap().id,
+            entry: None,
+            partitions: vec![(PartitionId::default(), partition)],
+            changes: SettingOverrides::default(),
+        }));
+        assert_eq!(command.feature_level(), FAILOVER_LEVEL);
+        cluster.done(command);
+        let snapshot = encode_snapshot(LogIndex::new(1), 1, &[], &[], &cluster.state);
+        assert_eq!(decode_snapshot(&snapshot).unwrap().state.links.hidden("orders", PartitionId::default()), hidden);
+    }
 }

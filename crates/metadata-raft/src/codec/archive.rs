@@ -151,6 +151,7 @@ impl Catalogue {
             definition: Some(encode_create(stream.definition.clone())),
             pointers: stream.pointers.iter().map(encode_pointer).collect(),
             readonly: stream.readonly.iter().map(|id| id.get()).collect(),
+            linked: stream.linked.as_ref().map(|linked| super::links::encode_linked("", linked)),
         });
         let writer = |&CataloguedWriter { incarnation, salt, settled }| v1::CataloguedWriter {
             incarnation: incarnation.get(),
@@ -191,6 +192,7 @@ impl Catalogue {
                 definition: decode_create(wire.definition.ok_or(DecodeError::Missing { field: "definition" })?)?,
                 pointers: wire.pointers.into_iter().map(decode_pointer).collect(),
                 readonly: wire.readonly.into_iter().map(partition_id).collect::<Result<_, _>>()?,
+                linked: wire.linked.as_ref().map(super::links::decode_linked).transpose()?,
             })
         };
         let writer = |v1::CataloguedWriter { incarnation, salt, settled }| CataloguedWriter {

@@ -1,5 +1,7 @@
 //! Encodes links, for commands and snapshots, and the settings that travel over a link.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::metadata_command::Command as Wire;
@@ -33,23 +35,40 @@ fn decode_entry(wire: &v1::LinkEntryState) -> LinkEntry {
     LinkEntry { version: wire.version, value: Bytes::copy_from_slice(&wire.value) }
 }
 
-fn encode_partition(id: PartitionId, LinkedPartition { entry, gaps }: &LinkedPartition) -> v1::LinkEntryState {
-    let gaps = gaps.iter().flat_map(|gap| [gap.start.get(), gap.end.get()]).collect();
-    v1::LinkEntryState { partition: id.get(), gaps, ..encode_entry("", entry) }
+fn encode_ranges(ranges: &[Range<Offset>]) -> Vec<u64> {
+    ranges.iter().flat_map(|range| [range.start.get(), range.end.get()]).collect()
+}
+
+fn decode_ranges(pairs: &[u64]) -> Vec<Range<Offset>> {
+    pairs.as_chunks().0.iter().map(|[start, end]| Offset::new(*start)..Offset::new(*end)).collect()
+}
+
+fn encode_partition(id: PartitionId, LinkedPartition { entry, gaps, hidden }: &LinkedPartition) -> v1::LinkEntryState {
+    let gaps = encode_ranges(gaps);
+    let hidden = encode_ranges(hidden);
+    v1::LinkEntryState { partition: id.get(), gaps, hidden, ..encode_entry("", entry) }
 }
 
 fn decode_partition(wire: &v1::LinkEntryState) -> Result<(PartitionId, LinkedPartition), DecodeError> {
-    let gaps = wire.gaps.as_chunks().0.iter().map(|[start, end]| Offset::new(*start)..Offset::new(*end)).collect();
     let id = PartitionId::new(wire.partition).ok_or(DecodeError::Missing { field: "partition" })?;
-    Ok((id, LinkedPartition { entry: decode_entry(wire), gaps }))
+    let gaps = decode_ranges(&wire.gaps);
+    let hidden = decode_ranges(&wire.hidden);
+    Ok((id, LinkedPartition { entry: decode_entry(wire), gaps, hidden }))
 }
 
 pub(super) fn encode_command(command: LinkCommand) -> Wire {
     match command {
         LinkCommand::Put { name, entry } => Wire::PutLink(encode_entry(&name, &entry)),
-        LinkCommand::Create { stream, value } => {
-            Wire::CreateLinked(v1::CreateLinkedCommand { stream: Some(encode_create(stream)), value })
-        }
+        LinkCommand::Create { stream, value } => Wire::CreateLinked(v1::CreateLinkedCommand {
+            stream: Some(encode_create(stream)),
+            value,
+            replaced_version: None,
+        }),
+        LinkCommand::Replace { stream, entry } => Wire::CreateLinked(v1::CreateLinkedCommand {
+            stream: Some(encode_create(stream)),
+            value: entry.value,
+            replaced_version: Some(entry.version),
+        }),
         LinkCommand::Change(change) => Wire::ChangeLinked(v1::ChangeLinkedCommand {
             name: change.name.to_string(),
             stream_id: change.stream_id.get(),
@@ -66,7 +85,11 @@ pub(super) fn decode_put(wire: v1::LinkEntryState) -> Command {
 
 pub(super) fn decode_creation(wire: v1::CreateLinkedCommand) -> Result<Command, DecodeError> {
     let stream = decode_create(wire.stream.unwrap_or_default())?;
-    Ok(Command::Link(Box::new(LinkCommand::Create { stream, value: wire.value })))
+    let command = match wire.replaced_version {
+        Some(version) => LinkCommand::Replace { stream, entry: LinkEntry { version, value: wire.value } },
+        None => LinkCommand::Create { stream, value: wire.value },
+    };
+    Ok(command.into())
 }
 
 pub(super) fn decode_change(wire: v1::ChangeLinkedCommand) -> Result<Command, DecodeError> {
@@ -84,18 +107,25 @@ pub(super) fn encode_links(links: &Links) -> Vec<v1::LinkEntryState> {
 }
 
 pub(super) fn encode_streams(links: &Links) -> Vec<v1::LinkedStreamState> {
-    let streams = links.streams.iter().map(|(name, stream)| v1::LinkedStreamState {
-        entry: Some(encode_entry(name.as_str(), &stream.entry)),
+    links.streams.iter().map(|(name, stream)| encode_linked(name.as_str(), stream)).collect()
+}
+
+pub(super) fn encode_linked(name: &str, stream: &Linked) -> v1::LinkedStreamState {
+    v1::LinkedStreamState {
+        entry: Some(encode_entry(name, &stream.entry)),
         partitions: stream.partitions.iter().map(|(id, it)| encode_partition(*id, it)).collect(),
-    });
-    streams.collect()
+    }
+}
+
+pub(super) fn decode_linked(wire: &v1::LinkedStreamState) -> Result<Linked, DecodeError> {
+    let partitions = wire.partitions.iter().map(decode_partition).collect::<Result<_, _>>()?;
+    Ok(Linked { entry: wire.entry.as_ref().map(decode_entry).unwrap_or_default(), partitions })
 }
 
 pub(super) fn decode(links: &[v1::LinkEntryState], streams: Vec<v1::LinkedStreamState>) -> Result<Links, DecodeError> {
-    let stream = |v1::LinkedStreamState { entry, partitions }| {
-        let (entry, partitions) = (entry.unwrap_or_default(), partitions.iter().map(decode_partition));
-        let linked = Linked { entry: decode_entry(&entry), partitions: partitions.collect::<Result<_, _>>()? };
-        Ok((stream_name(&entry.name)?, linked))
+    let stream = |wire: v1::LinkedStreamState| {
+        let linked = decode_linked(&wire)?;
+        Ok((stream_name(&wire.entry.unwrap_or_default().name)?, linked))
     };
     let streams = streams.into_iter().map(stream).collect::<Result<_, DecodeError>>()?;
     Ok(Links { links: links.iter().map(|wire| (wire.name.clone(), decode_entry(wire))).collect(), streams })

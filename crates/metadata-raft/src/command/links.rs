@@ -9,6 +9,9 @@ use crate::state::{LinkEntry, LinkedPartition};
 /// The feature level from which a cluster may have links, or be the source of one.
 pub const LINKS_LEVEL: u32 = 15;
 
+/// The feature level from which links store what a whole application needs for a failover. `docs/upgrades.md` lists it.
+pub const FAILOVER_LEVEL: u32 = 18;
+
 /// A change of links. It is stale unless each of its entries names the present version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LinkCommand {
@@ -26,8 +29,25 @@ pub enum LinkCommand {
         /// The value of its entry.
         value: Bytes,
     },
+    /// Deletes a linked stream and creates it anew, so that no other stream can take its name in between.
+    Replace {
+        /// The new stream.
+        stream: CreateStream,
+        /// Its entry, with the version of the old stream's.
+        entry: LinkEntry,
+    },
     /// Changes entries and settings of a stream at once.
     Change(ChangeLinked),
+}
+
+impl LinkCommand {
+    pub(super) fn feature_level(&self) -> u32 {
+        match self {
+            Self::Replace { .. } => FAILOVER_LEVEL,
+            Self::Change(change) if change.partitions.iter().any(|(_, it)| !it.hidden.is_empty()) => FAILOVER_LEVEL,
+            Self::Put { .. } | Self::Create { .. } | Self::Change(_) => LINKS_LEVEL,
+        }
+    }
 }
 
 /// The role of a stream and the setting that refuses its publishers must never differ. So they change together.

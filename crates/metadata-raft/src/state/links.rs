@@ -23,6 +23,8 @@ pub struct LinkedPartition {
     pub entry: LinkEntry,
     /// The offsets that takeovers have skipped, ascending.
     pub gaps: Vec<Range<Offset>>,
+    /// The offsets whose messages readers do not get: strays that were published or discarded.
+    pub hidden: Vec<Range<Offset>>,
 }
 
 /// A stream that a link writes, or has written. It ends with the stream.
@@ -47,5 +49,10 @@ impl Links {
     /// The offsets that takeovers have skipped in a partition, ascending.
     pub fn gaps(&self, stream: &str, partition: PartitionId) -> &[Range<Offset>] {
         self.streams.get(stream).and_then(|it| it.partitions.get(&partition)).map_or(&[], |it| &it.gaps)
+    }
+
+    /// See [`LinkedPartition::hidden`].
+    pub fn hidden(&self, stream: &str, partition: PartitionId) -> &[Range<Offset>] {
+        self.streams.get(stream).and_then(|it| it.partitions.get(&partition)).map_or(&[], |it| &it.hidden)
     }
 }

@@ -51,6 +51,9 @@ pub enum PublishError {
         /// The link and the stream in its cluster.
         origin: String,
     },
+    /// The stream is between two clusters. Soon it is writable here, or says where to publish.
+    #[error("a switch moves the writers of the stream between two clusters: try again")]
+    Switching,
     /// On a stream with optimistic concurrency control, a publisher must ask for an acknowledgement.
     #[error("stream with concurrency control must have AckPolicy set")]
     AckPolicyRequired,
@@ -232,6 +235,7 @@ classes!(PublishError {
     Self::PartitionNotFound { .. } => NotFound.because("no-partition"),
     Self::InvalidSubject => BadName.because("bad-subject"),
     Self::Readonly { .. } | Self::Mirrored { .. } => Readonly.because("readonly"),
+    Self::Switching => Unavailable.because("switching"),
     Self::AckPolicyRequired => Invalid.because("needs-ack"),
     Self::Resume(cause) => Unavailable.because(cause.class().reason),
     Self::IncorrectOffset { .. } => WrongOffset.because("wrong-offset"),

@@ -13,7 +13,7 @@ use crate::partition::{Partition, TimeNotes};
 use crate::read::delivery::Form;
 use crate::read::read_budget::ReadShare;
 use crate::read::reader::{Read, ReadFailure, Reader};
-use crate::read::visibility::readable_end;
+use crate::read::visibility::{readable_end, without_hidden};
 use crate::requests::Isolation;
 use crate::state::StateSnapshot;
 
@@ -162,7 +162,8 @@ impl Partition {
         readable_end(&isolation.sees(self.published_state().seen()))
     }
 
-    /// Batches from the local files with their expired records, and without aborted ones. See `ForwardReader::read`.
+    /// Batches from the local files with their expired records, and without aborted and hidden ones. See
+    /// `ForwardReader::read`.
     pub async fn read_stored(
         self: &Arc<Self>,
         view: &LogView,
@@ -172,7 +173,8 @@ impl Partition {
         let read = self.look_in_files(view, move |view| view.reader(offsets.start).read(offsets.end, bytes_max));
         match Isolation::ReadCommitted.screen(view, read.await?) {
             Err(removed) if removed.end <= view.log_start() => Ok(Vec::new()),
-            screened => screened.map_err(|offsets| self.on_undecided(offsets)),
+            Err(offsets) => Err(self.on_undecided(offsets)),
+            Ok(batches) => Ok(without_hidden(batches, &self.published_state().hidden())?),
         }
     }
 

@@ -19,7 +19,7 @@ use crate::errors::SubscribeError;
 use crate::partition::Partition;
 use crate::read::delivery::{Chunk, Form};
 use crate::read::read_budget::ReadShare;
-use crate::read::visibility::{Visibility, tombstones_from};
+use crate::read::visibility::{Visibility, tombstones_from, without_hidden};
 use crate::requests::Isolation;
 use crate::state::StateSnapshot;
 use archive::ArchiveUse;
@@ -143,6 +143,7 @@ impl Reader {
 
     /// Makes a chunk of batches that are in memory already.
     fn hold(&self, span: Range<Offset>, form: Form, batches: Vec<Batch>) -> Result<Read, ReadFailure> {
+        let batches = without_hidden(batches, &self.partition.published_state().hidden())?;
         let share = self.partition.context.server.read_budget.share(self.owner.as_ref(), form.memory_for(&batches));
         self.found(chunk_of(&span, form, batches, share)?, span)
     }

@@ -50,6 +50,15 @@ impl Isolation {
     }
 }
 
+/// Removes the messages at the [hidden](PublishedState::set_hidden) offsets. Unlike aborted ones, they may be in the
+/// archive too.
+pub(super) fn without_hidden(batches: Vec<Batch>, hidden: &[Range<Offset>]) -> Result<Vec<Batch>, BatchError> {
+    if hidden.is_empty() {
+        return Ok(batches);
+    }
+    batches.iter().map(|batch| batch.without_ranges(hidden)).collect()
+}
+
 /// What the rule needs to know of the batch that a record is in. A reader may keep records longer than their batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct BatchMarks {

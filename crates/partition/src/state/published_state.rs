@@ -57,6 +57,8 @@ pub struct PublishedState {
     /// How many of them read for consumer groups.
     group_reader_count: AtomicUsize,
     is_replicated: AtomicBool,
+    /// Whether any offsets are hidden. It spares the reads of all other partitions the lock.
+    has_hidden: AtomicBool,
     /// Whether other brokers keep the partition. It is checked for every message, unlike the rest of the state.
     is_released: AtomicBool,
     /// How often other brokers have taken the partition over.
@@ -81,6 +83,8 @@ struct Shown {
     archived: Option<Arc<ArchivePointer>>,
     /// Committed offsets without a message, which were the last ones when a client asked.
     empty_end: Range<Offset>,
+    /// The offsets whose messages no reader gets.
+    hidden: Vec<Range<Offset>>,
     /// The size of the log when it was last closed.
     closed_bytes: u64,
     /// The offsets that are known to be unreadable. Kept while the log is closed.
@@ -110,6 +114,7 @@ impl PublishedState {
             view: None,
             archived: None,
             empty_end: Range::default(),
+            hidden: Vec::new(),
             closed_bytes: 0,
             damage: Damage::default(),
         };
@@ -119,6 +124,7 @@ impl PublishedState {
             subscription_count: AtomicUsize::new(0),
             group_reader_count: AtomicUsize::new(0),
             is_replicated: AtomicBool::new(false),
+            has_hidden: AtomicBool::new(false),
             is_released: AtomicBool::new(false),
             release_count: AtomicU64::new(0),
             damaged_since_ms: AtomicU64::new(u64::MAX),
@@ -168,6 +174,18 @@ impl PublishedState {
 
     pub(crate) fn show_empty_end(&self, offsets: Range<Offset>) {
         self.shown.lock().empty_end = offsets;
+    }
+
+    /// See [`Self::set_hidden`].
+    pub(crate) fn hidden(&self) -> Vec<Range<Offset>> {
+        if self.has_hidden.load(Ordering::Acquire) { self.shown.lock().hidden.clone() } else { Vec::new() }
+    }
+
+    /// From now on, reads leave out the messages at these offsets, whatever their isolation. The log keeps them.
+    pub fn set_hidden(&self, hidden: Vec<Range<Offset>>) {
+        let mut shown = self.shown.lock();
+        self.has_hidden.store(!hidden.is_empty(), Ordering::Release);
+        shown.hidden = hidden;
     }
 
     /// The messages in the archive, as the cluster has agreed on them.

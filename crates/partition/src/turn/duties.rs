@@ -98,6 +98,8 @@ impl Turn<'_> {
     /// Removes the records before the committed start from the log. Returns `false` if an open log ends before that
     /// start: then nothing of it is left, and the replica has to begin its role anew.
     pub(crate) fn trim(&mut self) -> bool {
+        // A link that waits at the end of the log tells its mirror of the new start.
+        self.context.published_state.wake();
         let start = self.core.metadata.assignment.trimmed_to;
         let Some(replica) = self.core.state.replica() else {
             self.trim_closed();

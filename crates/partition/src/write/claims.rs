@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use liftbridge_auth::Owner;
 use liftbridge_replication::{Claim, IdHash};
-use liftbridge_types::{Message, Stamp, message_id};
+use liftbridge_types::{Message, Offset, Stamp, message_id};
 
 /// The stamp and the ids of a proposal.
 #[derive(Debug, Default)]
@@ -23,6 +23,8 @@ pub(crate) struct Claims {
     pub(crate) is_kafka: bool,
     /// Whether they are part of a transaction. Then ids do not count: an aborted one would block its repetition.
     pub(crate) is_transactional: bool,
+    /// See [`PublishBatch::taken_over_at`](crate::PublishBatch::taken_over_at).
+    pub(crate) taken_over_at: Option<Offset>,
 }
 
 impl Claims {

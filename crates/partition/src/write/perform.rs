@@ -111,6 +111,12 @@ impl<'a> Cycle<'a> {
             return self.propose_marker(&marker, proposal);
         }
         let writer = proposal.records.writer();
+        if writer == Writer::Client
+            && !proposal.claims.is_transactional
+            && let Err(refusal) = self.policy.check_not_switching()
+        {
+            return proposal.reply.answer(Err(refusal));
+        }
         if let Err(refusal) = self.policy.admits_writer(writer, self.replica.open.context.route.partition) {
             return proposal.reply.answer(Err(refusal));
         }

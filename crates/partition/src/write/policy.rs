@@ -8,6 +8,7 @@
 mod content;
 mod delays;
 mod kafka;
+mod switches;
 #[cfg(test)]
 mod tests;
 
@@ -27,6 +28,7 @@ pub use content::RefusedMessage;
 pub use delays::{DelayRules, IfBadDelay};
 use kafka::KafkaLimits;
 pub use kafka::{KafkaRefusal, topic_config};
+pub use switches::SwitchPhase;
 
 /// Who writes a batch. A stream has one kind of writer at a time: another message would take the offset of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,6 +109,7 @@ crate::classes!(BatchRefusal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamPolicy {
     writer: Writer,
+    switch_phase: Option<SwitchPhase>,
     has_concurrency_control: bool,
     retention: Option<Duration>,
     content: ContentRules,
@@ -125,6 +128,7 @@ impl StreamPolicy {
         let content = ContentRules { bytes_max: message_bytes_max };
         Self {
             writer,
+            switch_phase: SwitchPhase::of(&settings.topic_configs),
             has_concurrency_control,
             retention: settings.retention_max_age,
             content,

@@ -112,7 +112,7 @@ impl Terms<'_> {
         mut reply: PublishReply,
         permit: AdmissionPermit,
     ) -> Option<Proposal> {
-        let PublishBatch { batch: mut checked, ack_policy, stamp, owner, order } = publish;
+        let PublishBatch { batch: mut checked, ack_policy, stamp, owner, taken_over_at, order } = publish;
         let (batch, expected_offset) = (&mut checked.encoded, checked.expected_offset);
         let traces = self.tracer.as_ref().map(|tracer| tracer.publish_batch(batch, &mut reply)).unwrap_or_default();
         if let Err(refusal) = check_stamp(stamp, ack_policy) {
@@ -129,7 +129,16 @@ impl Terms<'_> {
         Some(Proposal {
             payload_bytes: batch.payload_bytes(),
             records: Records::Encoded(checked, order),
-            claims: Claims { stamp, owner, ids, refuses_duplicate: false, is_atomic: true, is_kafka, is_transactional },
+            claims: Claims {
+                stamp,
+                owner,
+                ids,
+                refuses_duplicate: false,
+                is_atomic: true,
+                is_kafka,
+                is_transactional,
+                taken_over_at,
+            },
             ack_policy,
             expected_offset: expected_offset.map_or(-1, |offset| i64::try_from(offset.get()).unwrap_or(i64::MAX)),
             reply,

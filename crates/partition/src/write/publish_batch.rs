@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::{BatchBuilder, HEADER_BYTES};
-use liftbridge_types::{AckPolicy, Stamp};
+use liftbridge_types::{AckPolicy, Offset, Stamp};
 
 use crate::transactions::Marker;
 use crate::write::policy::{CheckedBatch, Writer};
@@ -22,6 +22,8 @@ pub struct PublishBatch {
     pub stamp: Option<Stamp>,
     /// Whose share of memory the producer counts towards.
     pub owner: Option<Owner>,
+    /// The end of the gap of the partition's last takeover, if its producer may go on without the messages lost there.
+    pub taken_over_at: Option<Offset>,
     /// The batches of which this is one.
     pub order: BatchOrder,
 }

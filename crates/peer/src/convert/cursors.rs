@@ -2,7 +2,7 @@
 //! to the server that does.
 
 use liftbridge_auth::Owner;
-use liftbridge_broker::PositionCopy;
+use liftbridge_broker::{CopiedPosition, OutputIds, PositionCopy};
 use liftbridge_broker::{
     CursorError, CursorName, FetchCursor, FoundCursor, GroupReader, InTransaction, LogIndex, MetadataUnavailable,
     PublishError, QueuedOutcome, SetCursor,
@@ -46,7 +46,8 @@ pub(crate) fn wire_set_cursor(set: SetCursor, known: Option<StreamId>) -> v1::Fo
         request: Some(request),
         known_stream_id: known.map_or(0, StreamId::get),
         owner,
-        copy_replaces_own: copy.map(|it| it.replaces_own),
+        copy_replaces_own: copy.as_ref().map(|it| it.terms.replaces_own),
+        copy_outputs: copy.and_then(|it| it.outputs.encode()),
     }
 }
 
@@ -65,7 +66,10 @@ pub(crate) fn set_cursor(wire: v1::ForwardedSetCursor) -> Result<(SetCursor, Opt
         connection_id: None,
         owner: Owner::parse(&wire.owner),
         transaction: producer.map(|producer| InTransaction { producer, first_offset }),
-        copy: wire.copy_replaces_own.map(|replaces_own| PositionCopy { replaces_own }),
+        copy: wire.copy_replaces_own.map(|replaces_own| CopiedPosition {
+            terms: PositionCopy { replaces_own },
+            outputs: OutputIds::decode(wire.copy_outputs.as_deref()),
+        }),
     };
     Ok((set, stream_id(wire.known_stream_id)))
 }
@@ -275,7 +279,8 @@ mod tests {
                 connection_id,
                 owner,
                 transaction,
-                copy: reset.then_some(PositionCopy { replaces_own: true }),
+                copy: reset
+                    .then_some(CopiedPosition { terms: PositionCopy { replaces_own: true }, outputs: OutputIds::Any }),
             };
             let arrived = set_cursor(wire_set_cursor(set.clone(), id)).unwrap();
             assert_eq!(format!("{arrived:?}"), format!("{:?}", (set, id)));

@@ -1,7 +1,9 @@
 //! Converts the streams of groups, and changes of the offsets of Kafka's groups.
 
 use liftbridge_auth::Owner;
-use liftbridge_broker::{GroupStream, KafkaGroupsError, KafkaOffsetChange, KafkaOffsetChanges};
+use liftbridge_broker::{
+    CopiedPosition, GroupStream, KafkaGroupsError, KafkaOffsetChange, KafkaOffsetChanges, OutputIds,
+};
 use liftbridge_broker::{OffsetSource, PositionCopy};
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::kafka_offset_changes_answer::Outcome;
@@ -27,20 +29,22 @@ pub(crate) fn wire_offset_changes(changes: KafkaOffsetChanges) -> v1::KafkaOffse
         offset,
         metadata,
     };
+    let copy = match &source {
+        OffsetSource::Link(copy) => Some(copy),
+        OffsetSource::Operator | OffsetSource::Backup => None,
+    };
     v1::KafkaOffsetChanges {
         groups_partition,
         restored: source == OffsetSource::Backup,
-        copy_replaces_own: match source {
-            OffsetSource::Link(copy) => Some(copy.replaces_own),
-            OffsetSource::Operator | OffsetSource::Backup => None,
-        },
+        copy_replaces_own: copy.map(|copy| copy.terms.replaces_own),
+        copy_outputs: copy.and_then(|copy| copy.outputs.encode()),
         changes: changes.into_iter().map(change).collect(),
         owner: owner.as_ref().map_or("", Owner::as_str).to_owned(),
     }
 }
 
 pub(crate) fn offset_changes(wire: v1::KafkaOffsetChanges) -> KafkaOffsetChanges {
-    let v1::KafkaOffsetChanges { groups_partition, restored, copy_replaces_own, changes, owner } = wire;
+    let v1::KafkaOffsetChanges { groups_partition, restored, copy_replaces_own, copy_outputs, changes, owner } = wire;
     let change = |v1::KafkaOffsetChange { group, stream, stream_id, partition, offset, metadata }| KafkaOffsetChange {
         group,
         stream,
@@ -52,7 +56,10 @@ pub(crate) fn offset_changes(wire: v1::KafkaOffsetChanges) -> KafkaOffsetChanges
     let (changes, owner) = (changes.into_iter().map(change).collect(), Owner::parse(&owner));
     let source = match copy_replaces_own {
         _ if restored => OffsetSource::Backup,
-        Some(replaces_own) => OffsetSource::Link(PositionCopy { replaces_own }),
+        Some(replaces_own) => OffsetSource::Link(CopiedPosition {
+            terms: PositionCopy { replaces_own },
+            outputs: OutputIds::decode(copy_outputs.as_deref()),
+        }),
         None => OffsetSource::Operator,
     };
     KafkaOffsetChanges { groups_partition, source, changes, owner }

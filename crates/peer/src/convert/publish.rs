@@ -214,6 +214,8 @@ fn refusal(error: PublishError) -> v1::PublishRefusal {
         PublishError::Readonly { partition } | PublishError::Mirrored { partition, .. } => {
             Reason::Readonly(partition.get())
         }
+        // Every release tries again after this, and then gives its publisher an error that passes.
+        PublishError::Switching => Reason::NotLeader(NOTHING),
         PublishError::AckPolicyRequired => Reason::AckPolicyRequired(NOTHING),
         PublishError::Resume(reason) => Reason::NotResumed(v1::NotResumed { reason: Some(not_resumed(reason)) }),
         PublishError::IncorrectOffset { expected, next } => {

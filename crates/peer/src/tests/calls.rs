@@ -110,10 +110,11 @@ async fn markers_pass_the_joins_that_wait_for_them() {
     };
     let joins = futures_util::future::select_all((0..300).map(|_| Box::pin(a.ask(join.clone()))));
     let marker = Marker { producer, serial: 1, outcome: Outcome::Commit };
+    let markers = WriteMarkers { marker, participants: Vec::new(), streams: [].into() };
     tokio::select! {
         biased;
         _ = joins => panic!("the marker has waited for the end of a join"),
-        missing = a.ask(WriteMarkers { marker, participants: Vec::new() }) => assert_eq!(missing, Ok(Vec::new())),
+        missing = a.ask(markers) => assert_eq!(missing, Ok(Vec::new())),
     }
 }
 

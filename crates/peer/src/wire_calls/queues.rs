@@ -200,6 +200,7 @@ fn wire_progress(progress: Progress) -> v1::QueueProgress {
         due_since: progress.due_since,
         blocked: progress.blocked,
         first_blocked: progress.first_blocked.map(Offset::get),
+        has_unsaved_changes: progress.has_unsaved_changes,
         trouble: progress.trouble,
     }
 }
@@ -217,6 +218,7 @@ fn progress(wire: v1::QueueProgress) -> Result<Progress, Malformed> {
         due_since: wire.due_since,
         blocked: wire.blocked,
         first_blocked: wire.first_blocked.map(Offset::new),
+        has_unsaved_changes: wire.has_unsaved_changes,
         trouble: wire.trouble,
     })
 }

@@ -6,7 +6,7 @@ use liftbridge_transactions::{
     AskOutcome, Change, ChangeName, EndTransaction, JoinTransaction, ListNames, Name, NamePattern, OpenName,
     TransactionError,
 };
-use liftbridge_types::{BrokerId, PartitionId, ProducerId, Sequence};
+use liftbridge_types::{BrokerId, PartitionId, ProducerId, Sequence, StreamId};
 
 use super::{Queue, Share, WireCall, wire};
 use crate::convert::Malformed;
@@ -182,12 +182,15 @@ impl WireCall for Prepare {
 
 impl WireCall for WriteMarkers {
     wire! { WriteMarkersRequest -> WriteMarkersAnswer;
-        |Self { marker, participants }| {
-            v1::WriteMarkersRequest { marker: Some(wire_marker(marker)), participants: wire_participants(participants) }
+        |Self { marker, participants, streams }| v1::WriteMarkersRequest {
+            marker: Some(wire_marker(marker)),
+            participants: wire_participants(participants),
+            stream_ids: streams.into_iter().map(StreamId::get).collect(),
         };
         |missing| v1::WriteMarkersAnswer { missing: wire_participants(missing) };
         |_, wire| Ok(Self {
             marker: marker(wire.marker.unwrap_or_default())?,
+            streams: wire.stream_ids.into_iter().map(StreamId::new).collect(),
             participants: participants(wire.participants)?,
         });
         |wire| participants(wire.missing);
@@ -212,7 +215,7 @@ mod tests {
 
     use liftbridge_auth::Owner;
     use liftbridge_transactions::{AbortCause, Dialect, Ended, LastMessage, Marker, Outcome, Participant, Producer};
-    use liftbridge_types::{ProducerEpoch, StreamId};
+    use liftbridge_types::ProducerEpoch;
 
     use super::*;
 
@@ -287,7 +290,8 @@ mod tests {
             check(list, or_refused([Vec::new(), vec![Name { name: name(), producer, ..Name::default() }]]));
             check(ChangeName { name: name(), of_client: client(), grants: grants(), change }, or_refused([()]));
             check(Prepare { producer, last_messages: vec![(participant, sequence)] }, or_refused([is_set]));
-            check(WriteMarkers { marker, participants: vec![participant] }, vec![Vec::new(), vec![participant]]);
+            let markers = WriteMarkers { marker, participants: vec![participant], streams: [StreamId::new(8)].into() };
+            check(markers, vec![Vec::new(), vec![participant]]);
         }
     }
 

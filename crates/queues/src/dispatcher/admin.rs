@@ -89,6 +89,7 @@ impl Dispatcher {
         let mut all = Vec::with_capacity(self.partitions.len());
         for (&stream_partition, partition) in &self.partitions {
             let mut progress = Progress { trouble: partition.trouble.clone(), ..Progress::of(partition.head) };
+            progress.has_unsaved_changes = self.receipt(stream_partition).is_some();
             if progress.trouble.is_none() && self.with_backlog.contains(&stream_partition) {
                 progress.trouble = self.reached_limit(stream_partition);
             }

@@ -69,6 +69,9 @@ impl Dispatcher {
     pub fn dead_lettering(&self, from: Option<(StreamPartition, Offset)>) -> impl Iterator<Item = DeadLetterRange> {
         self.pending.dead_lettering_after(from).filter_map(move |((stream_partition, _), pending)| {
             let Phase::DeadLettering { final_failure, write } = &pending.phase else { return None };
+            if self.held_streams.contains(&stream_partition.stream) {
+                return None;
+            }
             // Until the failure is saved, the next leader would redeliver the message. It could then be acked in spite
             // of its dead letter, or fail again and get a second letter under another id.
             if self.partitions.get(&stream_partition)?.saved_write < *write {

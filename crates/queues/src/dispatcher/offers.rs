@@ -101,7 +101,8 @@ impl Dispatcher {
     }
 
     pub(super) fn is_assigned(&self, worker: &Worker, stream_partition: StreamPartition) -> bool {
-        self.head(stream_partition).is_some_and(|head| worker.reads(head))
+        !self.held_streams.contains(&stream_partition.stream)
+            && self.head(stream_partition).is_some_and(|head| worker.reads(head))
     }
 
     pub(super) fn offer_available(&self, worker: &Worker, kind: RangeKind) -> Option<Offer> {

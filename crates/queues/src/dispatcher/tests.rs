@@ -249,6 +249,25 @@ fn retries_that_have_left_the_log_free_their_places_at_once() {
 }
 
 #[test]
+fn a_held_stream_delivers_nothing_and_takes_verdicts() {
+    let mut queue = queue(&[]);
+    let worker = queue.worker();
+    let delivered = queue.take(worker, 1).unwrap();
+    let stream = stream_partition(0).stream;
+    queue.set_held_streams([stream].into());
+    assert!(queue.answer(&delivered, retry()));
+    assert_eq!(queue.taken(worker, 9), None);
+
+    queue.begin_write();
+    assert!(queue.progress()[0].has_unsaved_changes);
+    queue.end_write(&WriteOutcome::Stored([stream_partition(0)].into()));
+    assert!(!queue.progress()[0].has_unsaved_changes);
+
+    assert_eq!(queue.set_held_streams([].into()), [stream].into());
+    assert_eq!(queue.taken(worker, 9), Some((0..1, 2)));
+}
+
+#[test]
 fn a_paused_queue_delivers_nothing_and_takes_verdicts() {
     let mut queue = queue(&[]);
     let worker = queue.worker();

@@ -22,7 +22,7 @@ const CONFLICTS_MAX: usize = 8;
 /// The most bytes of versions that one change is compared with.
 const COMPARED_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Versions are numbers of 32 bits with a sign for clients.
-const VERSION_MAX: u32 = i32::MAX.unsigned_abs();
+pub(super) const VERSION_MAX: u32 = i32::MAX.unsigned_abs();
 
 /// A schema for a subject.
 #[derive(Clone, Debug)]
@@ -53,7 +53,7 @@ pub struct Imported {
 /// A schema that is valid.
 pub(super) struct Candidate {
     /// Without an id.
-    stored: Stored,
+    pub(super) stored: Stored,
     pub(super) schema: Schema,
 }
 
@@ -157,7 +157,7 @@ impl Registry {
     }
 
     /// A deleted version keeps its number until it is deleted permanently.
-    fn next_version(&self, subject: &str) -> u32 {
+    pub(super) fn next_version(&self, subject: &str) -> u32 {
         self.entries(subject, Deleted::Included).next_back().map_or(1, |last| last.at.version.saturating_add(1))
     }
 

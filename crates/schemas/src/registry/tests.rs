@@ -3,6 +3,7 @@
 mod messages;
 mod records;
 mod steps;
+mod strays;
 
 use liftbridge_types::SchemaName;
 use liftbridge_types::SchemaType::{Avro, Json, Protobuf};

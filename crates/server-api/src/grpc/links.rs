@@ -26,6 +26,7 @@ calls! {
     "ChangeLink" change_link on_change_link(ChangeLinkRequest) -> ChangeLinkResponse;
     "LinkStatus" link_status on_link_status(LinkStatusRequest) -> LinkStatusResponse;
     "LinkRules" link_rules on_link_rules(LinkRulesRequest) -> LinkRulesResponse;
+    "CheckLinks" check_links on_check_links(CheckLinksRequest) -> CheckLinksResponse;
     "Describe" describe on_describe_source(DescribeSourceRequest) -> SourceDescription;
     "Positions" positions on_positions(PositionsRequest) -> PositionsResponse;
     "Demote" demote on_demote(DemoteRequest) -> DemoteResponse;
@@ -53,7 +54,13 @@ impl ApiService {
     async fn on_link_rules(&self, call: Call<v1::LinkRulesRequest>) -> Result<v1::LinkRulesResponse, Status> {
         let (caller, request) = call.into_parts();
         ask(&caller, Need::on_cluster(Action::ManageAccess))?;
-        answer(self.links.rules(&request.link).await)
+        answer(Box::pin(self.links.rules(&request.link)).await)
+    }
+
+    async fn on_check_links(&self, call: Call<v1::CheckLinksRequest>) -> Result<v1::CheckLinksResponse, Status> {
+        let (caller, request) = call.into_parts();
+        ask(&caller, Need::on_cluster(Action::ClusterStatus))?;
+        answer(self.links.check(&caller, request).await)
     }
 
     async fn on_describe_source(&self, call: Call<v1::DescribeSourceRequest>) -> Result<v1::SourceDescription, Status> {

@@ -1,6 +1,7 @@
 //! Two or three clusters with links between all of them. They mirror or merge one stream, while the network between
 //! them is late, slow and cut, servers crash, and an operator moves the writer. `docs/simulation.md` has the rules.
 
+mod application;
 mod clients;
 mod faults;
 mod healing;
@@ -23,6 +24,7 @@ use liftbridge_proto::v1::{LinkAddress, LinkPattern};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use self::application::Application;
 use self::clients::{Published, Reports};
 use self::history::Ledger;
 use self::plan::{Kind, Plan};
@@ -51,6 +53,7 @@ pub(super) struct Federation {
     published: Vec<Published>,
     reports: Arc<Mutex<Reports>>,
     ledger: Ledger,
+    application: Application,
     taken_over_at: Duration,
     /// Open transactions. Each goes on at its time, when its sender is dropped.
     pauses: Vec<(Duration, oneshot::Sender<()>)>,
@@ -77,6 +80,7 @@ impl Simulated for Federation {
             published: Default::default(),
             reports: Default::default(),
             ledger: Default::default(),
+            application: Application::default(),
             taken_over_at: Default::default(),
             pauses: Default::default(),
             trace: Default::default(),
@@ -110,7 +114,8 @@ impl Simulated for Federation {
             })?,
         }
         // What a source loses before the first contact is not missed.
-        self.until("the links copy", Self::are_all_copying)
+        self.until("the links copy", Self::are_all_copying)?;
+        self.found_application()
     }
 
     fn step(&mut self, step: u64) -> Result<(), String> {
@@ -118,7 +123,7 @@ impl Simulated for Federation {
         self.pass(pause)?;
         let told = self.random_event()?;
         self.trace.tell(format!("{step} {:?} {told}", self.now));
-        Ok(())
+        self.step_application()
     }
 
     fn heal(&mut self) -> Result<(), String> {
@@ -130,7 +135,12 @@ impl Simulated for Federation {
     }
 
     fn summary(&self) -> Summary {
-        let counts = self.counts.iter().map(|(name, count)| (*name, *count)).chain(self.ledger.counts());
+        let counts = self
+            .counts
+            .iter()
+            .map(|(name, count)| (*name, *count))
+            .chain(self.ledger.counts())
+            .chain(self.application.counts());
         let counts = counts.map(|(name, count)| (name.to_owned(), count)).collect();
         Summary { fingerprint: self.trace.fingerprint(), counts }
     }
@@ -199,6 +209,7 @@ impl Federation {
             self.trace.tell(format!("{:?} {line}", self.now));
         }
         self.check_writers()?;
+        self.check_application().map_err(|broken| format!("{broken}\n{}", self.shown()))?;
         self.check_copied_positions()
     }
 

@@ -24,7 +24,7 @@ pub(super) fn foreign_copies(sender: &Sender) -> Script {
 
 pub(super) fn many_patterns(sender: &Sender) -> Script {
     let describe = |patterns| {
-        let request = v1::DescribeSourceRequest { patterns, known_version: 0 };
+        let request = v1::DescribeSourceRequest { patterns, ..Default::default() };
         sender.call_at("/liftbridge.v1.Links/Describe", &request.encode_to_vec())
     };
     let stars = "*".repeat(sender.scale.names / 32);

@@ -50,16 +50,16 @@ async fn with_letters() -> (Site, Site) {
 async fn replays_and_discards_follow_the_queue_whichever_cluster_writes_the_letters() {
     let (eu, us) = with_letters().await;
     us.mirror_all().await;
-    us.run("links switch billing.dead").await;
+    us.run("links switch billing.dead --only").await;
     eu.replay(1).await;
     eu.run("queues discard billing --offset 2 --yes").await;
-    us.run("links switch orders").await;
+    us.run("links switch orders --only").await;
     assert_eq!(us.waiting().await, "orders/0/0");
     us.finish("b").await;
 
     us.replay(0).await;
     us.finish("a").await;
-    eu.run("links switch orders").await;
+    eu.run("links switch orders --only").await;
     assert_eq!(eu.waiting().await, "");
 }
 
@@ -68,13 +68,13 @@ async fn each_letter_follows_the_stream_of_its_original() {
     let (eu, us) = with_letters().await;
     eu.fail("parcels", "d").await;
     us.mirror_all().await;
-    us.run("links switch orders").await;
+    us.run("links switch orders --only").await;
     us.replay(0).await;
     // The queue in `us` never gets this order.
     eu.replay(1).await;
     eu.replay(3).await;
-    us.run("links switch parcels").await;
-    us.run("links switch billing.dead").await;
+    us.run("links switch parcels --only").await;
+    us.run("links switch billing.dead --only").await;
     assert_eq!(us.waiting().await, "orders/0/1 orders/0/2");
 }
 
@@ -109,10 +109,9 @@ async fn replays_go_to_a_renamed_mirror_and_not_to_another_stream_of_its_name() 
     us.run("links mirror eu orders").await;
     us.until_values("eu-billing.dead", "a b c").await;
     us.run("links switch orders").await;
-    us.fail("orders", "d").await;
-    assert_eq!(us.waiting().await, "orders/0/3");
-
-    us.run("links switch eu-billing.dead").await;
-    us.run("queues alter billing --dead-letter eu-billing.dead").await;
-    assert_eq!(us.waiting().await, "orders/0/1 orders/0/2");
+    us.publish("orders", "d").await;
+    us.run("queues work billing --count 1 --exec false").await;
+    us.until_values("eu-billing.dead", "a b c d").await;
+    assert_eq!(us.waiting().await, "orders/0/1 orders/0/2 orders/0/3");
+    assert!(messages(&us.client, "billing.dead").await.is_empty());
 }

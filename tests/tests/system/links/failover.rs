@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use liftbridge_client::{Offset, Outgoing, PartitionId, TrimPoint};
+use liftbridge_client::{Offset, Outgoing};
 use liftbridge_tests::damage;
 use liftbridge_tests::server::Server;
 use tempfile::TempDir;
@@ -71,6 +71,7 @@ async fn after_a_takeover_the_old_source_keeps_its_strays_and_copies_on() {
     us.until_values("orders", "a b e c d").await;
     eu.run("links switch orders").await;
     eu.publish("orders", "f").await;
+    eu.until_values("orders", "a b e c d f").await;
     us.until_values("orders", "a b e c d f").await;
 }
 
@@ -209,9 +210,9 @@ async fn a_group_that_works_in_both_clusters_keeps_its_position_after_a_rejoin_u
 
 #[tokio::test]
 async fn strays_are_unknown_without_a_link_back_and_those_that_are_gone_are_not_called_published() {
-    let (eu, us) = mirrored("").await;
+    let (eu, us) = mirrored("--segment-max-bytes 1 --cleaner-interval 1s").await;
     eu.proxy.cut(true);
-    eu.publish("orders", "a b").await;
+    eu.publish("orders", &format!("{} b", "a".repeat(20_000))).await;
     us.run("links takeover orders --yes").await;
     eu.proxy.cut(false);
     eu.until_state("orders", "refused").await;
@@ -219,7 +220,8 @@ async fn strays_are_unknown_without_a_link_back_and_those_that_are_gone_are_not_
     eu.link("us", &us).await;
     eu.until_output("links strays orders", "0 to 1").await;
 
-    eu.client.trim_partition("orders", PartitionId::default(), TrimPoint::Offset(Offset::new(1))).await.unwrap();
+    // Each stray has a segment, and so has the rest of the gap. The limit leaves room for all but the first.
+    us.run("streams alter orders --retention-max-bytes 10000").await;
     eu.until_output("links strays orders", "0 to 0 were removed").await;
     assert!(eu.run("links strays orders --publish").await.ends_with("orders/0  1 to 1 were published\n"));
     us.until_values("orders", "b").await;

@@ -1,5 +1,7 @@
 //! Merges: each message once in each cluster, and one winner for each key.
 
+mod rebuilding;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -209,7 +209,8 @@ async fn another_queue_of_the_same_name_is_left_alone_until_it_is_deleted() {
         assert_eq!(us.run(&describe).await, before);
     }
     us.run("queues delete billing --yes").await;
-    us.run("links switch orders").await;
+    us.assert_refuses("links switch orders", "`queue/mail` is another queue here").await;
+    us.run("links switch orders --force").await;
     us.until_output("queues describe billing", "77").await;
 }
 

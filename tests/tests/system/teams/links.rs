@@ -45,6 +45,7 @@ async fn returned_strays_wait_for_the_quota_of_their_sender() {
             partition: 0,
             id_prefix: id_prefix.into(),
             batches,
+            schemas: Vec::new(),
         })
     };
     links.return_strays(request("first/")).await.unwrap();
@@ -72,4 +73,23 @@ async fn a_stream_that_is_demoted_to_a_made_up_cluster_leaves_this_one_healthy()
     links.demote(request).await.unwrap();
     let health = teams.until_output("cluster health", "links need attention").await;
     assert!(health.starts_with("healthy"), "{health}");
+}
+
+#[tokio::test]
+async fn a_stray_schema_needs_the_rights_of_an_import() {
+    let teams = Teams::start().await;
+    let links = LinksClient::new(Client::of(&teams.server, "ada").await.connection());
+    let send = async |subject: &str| {
+        let stray = json!({
+            "subject": subject, "id": 7, "guid": "00000000-0000-0000-0000-000000000007", "version": 1,
+            "deleted": false, "reference_ids": [], "schema": { "schema": "\"int\"" },
+        });
+        let schemas = vec![stray.to_string()];
+        let request = v1::ReturnStraysRequest { stream: "__schemas".into(), schemas, ..Default::default() };
+        links.clone().return_strays(request).await.map(drop).map_err(|status| status.message().to_owned())
+    };
+    assert!(send("ada-in-value").await.is_err());
+    teams.root.add(&["allow ada all stream:__schemas"]).await;
+    assert!(send("bob-in-value").await.unwrap_err().contains("schema 7 of `bob-in-value`"));
+    assert_eq!(send("ada-in-value").await, Ok(()));
 }

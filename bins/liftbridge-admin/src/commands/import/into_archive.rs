@@ -56,6 +56,7 @@ pub(super) async fn run(
             definition: definition(source),
             pointers,
             readonly: Vec::new(),
+            linked: None,
         });
     }
     packer.flush().await?;

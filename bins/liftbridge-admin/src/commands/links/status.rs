@@ -26,16 +26,24 @@ pub(super) fn show(rows: &[LinkedStream], output: &mut Output) -> Result<(), Fai
 
 fn cells(row: &LinkedStream) -> Vec<String> {
     let copies = matches!(row.kind.as_str(), "mirror" | "merge");
-    let figures = [
-        format!("{} messages, {:.1} s", row.lag_messages, row.lag.as_secs_f64()),
-        format!("{:.1} s", row.worst_lag.as_secs_f64()),
-        row.bytes_per_second.to_string(),
-    ];
+    let figures = [behind(row), format!("{:.1} s", row.worst_lag.as_secs_f64()), row.bytes_per_second.to_string()];
     let since =
         if row.since.as_nanos() == 0 { String::new() } else { format!("{:.19}Z", values::time_text(row.since)) };
     let names = [&row.link, &row.stream, &row.kind, &row.state, &since].map(|it| printable(it));
     let all = names.into_iter().chain(figures.map(|it| if copies { it } else { String::new() }));
     all.map(|it| if it.is_empty() { "-".to_owned() } else { it }).collect()
+}
+
+fn behind(row: &LinkedStream) -> String {
+    let count = row.lag_messages;
+    let messages = match row.lag_as_of {
+        _ if !row.is_lag_partial => format!("{count} messages"),
+        _ if count == 0 => "unknown".to_owned(),
+        Some(time) => format!("at least {count} messages, as of {:.19}Z", values::time_text(time)),
+        None => format!("at least {count} messages"),
+    };
+    let missed = if row.missed_offsets > 0 { format!(", {} missed", row.missed_offsets) } else { String::new() };
+    format!("{messages}, {:.1} s{missed}", row.lag.as_secs_f64())
 }
 
 fn view(row: &LinkedStream) -> Value {
@@ -48,6 +56,8 @@ fn view(row: &LinkedStream) -> Value {
         "detail": row.detail,
         "degraded": row.is_degraded,
         "lag_messages": row.lag_messages,
+        "lag_partial": row.is_lag_partial,
+        "lag_as_of": row.lag_as_of.map(values::time_text),
         "lag_seconds": row.lag.as_secs_f64(),
         "worst_lag_seconds": row.worst_lag.as_secs_f64(),
         "bytes_per_second": row.bytes_per_second,

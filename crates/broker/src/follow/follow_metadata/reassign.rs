@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use liftbridge_metadata_raft::{Partition as AgreedPartition, ReassignedPartitions, Stream};
+use liftbridge_metadata_raft::{ChangedPartitions, Partition as AgreedPartition, ReassignedPartitions, Stream};
 use liftbridge_partition::{Completion, spawn_blocking};
 use liftbridge_types::BrokerId;
 
@@ -59,6 +59,14 @@ pub(super) fn show_archived(node: &Node, archived: &ReassignedPartitions) {
     }
 }
 
+/// Carries out that partitions hide other offsets.
+pub(super) fn hide_offsets(node: &Node, changed: &ChangedPartitions) {
+    let Some(stream) = node.replicas.streams.get_with_id(&changed.name, changed.stream) else { return };
+    for replica in changed.partitions.iter().filter_map(|id| stream.partition(*id)?.former_replica()) {
+        node.replicas.hide_offsets(replica);
+    }
+}
+
 /// Records the leader and the in-sync replicas of a partition, and gives the replica here its role. Opens a replica
 /// if this broker is to keep one and has none.
 async fn place(
@@ -101,6 +109,7 @@ pub(super) async fn renew(node: &Arc<Node>, agreed: &Stream) {
         partition.note_paused(agreed.paused);
         begun.extend(place(node, &here, partition, agreed).await);
         if let Some(replica) = partition.former_replica() {
+            node.replicas.hide_offsets(replica);
             begun.push(replica.set_readonly(agreed.readonly));
             begun.push(if agreed.paused { replica.pause() } else { replica.resume() });
         }

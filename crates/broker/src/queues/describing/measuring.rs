@@ -29,12 +29,13 @@ impl QueueCalls<'_> {
             // An owner may have to be looked up in a store that does not answer.
             let owner_lacks_right = timeout_at(deadline, self.owner_trouble(queue)).await.ok().map(|it| it.is_some());
             let worker_count = survey.worker_count();
-            let is_paused = queue.settings().is_paused;
             for own in self.described_partitions(survey, &backlogs).chunk_by(|one, next| one.stream == next.stream) {
                 let mut sums = QueueMetrics::new(queue.name.clone(), own[0].stream.clone());
                 for partition in own {
                     add(&mut sums, partition);
                 }
+                // The backlog of a held stream is that of another cluster, and must fire no alert here.
+                let is_paused = queue.settings().is_paused || self.is_held(queue, own[0].stream.as_str());
                 measured.push(QueueMetrics { worker_count, is_paused, owner_lacks_right, ..sums });
             }
         }

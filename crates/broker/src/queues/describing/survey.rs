@@ -20,7 +20,7 @@ use crate::queues::InputPartition;
 use crate::reports::CommittedOffsets;
 
 /// The most questions that are under way to one leader.
-const QUESTIONS_AT_ONCE: usize = 32;
+pub(super) const QUESTIONS_AT_ONCE: usize = 32;
 /// The most queues that one scrape makes a leader load. The next scrape goes on with the others.
 const ACTIVATIONS_MAX: usize = 32;
 
@@ -120,6 +120,10 @@ impl QueueSurvey {
     pub(super) fn worker_count(&self) -> Option<u64> {
         let has_all_answers = !self.answers.is_empty() && self.answers.values().all(Result::is_ok);
         (has_all_answers && !self.queue.settings().reports).then(|| self.workers().len() as u64)
+    }
+
+    pub(super) fn has_answer_of(&self, leader: &BrokerId) -> bool {
+        self.answers.get(leader).is_some_and(Result::is_ok)
     }
 
     /// The troubles of the leaders.

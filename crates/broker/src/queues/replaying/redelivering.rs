@@ -99,6 +99,7 @@ impl QueueCalls<'_> {
         let queue = &replay.letters.queue;
         let partition = replay.letters.from.partition;
         let mut scan = self.scan(&replay.letters, ScanPurpose::Mark).await?;
+        self.check_not_moved(&replay.letters.queue, &scan.found.letters)?;
         let letters = std::mem::take(&mut scan.found.letters);
         if letters.is_empty() {
             return self.save_marks(scan).await;

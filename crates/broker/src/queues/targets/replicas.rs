@@ -4,9 +4,8 @@
 use std::sync::Arc;
 
 use liftbridge_metadata_raft::{Queue, ReplicaCount, Stream};
-use liftbridge_queues::failed_stream;
 
-use super::{own_dead_letter_stream, targets_of};
+use super::{own_dead_letter_stream, own_streams_of};
 use crate::broker::QueueCalls;
 use crate::queues::named_streams;
 use crate::{MoveReplicas, ReplicaChange, ReplicationFactor};
@@ -60,10 +59,7 @@ impl QueueCalls<'_> {
     }
 
     fn with_fewer_replicas(self, queue: &Queue, count: u32) -> Vec<Arc<Stream>> {
-        let mut names = targets_of(queue);
-        if queue.settings().reports {
-            names.push(failed_stream(queue.name.as_str()));
-        }
+        let names = own_streams_of(queue);
         let streams = names.iter().filter_map(|name| self.broker.agreed(name));
         streams.filter(|stream| stream.replica_count < count).collect()
     }

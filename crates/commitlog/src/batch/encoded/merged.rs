@@ -5,7 +5,7 @@
 //! last record has in the other log.
 
 use bytes::Bytes;
-use liftbridge_types::{Compression, Header, ORIGIN_HEADER, Offset, ProducerEpoch, ProducerId, Timestamp};
+use liftbridge_types::{Compression, Header, ORIGIN_HEADER, Offset, Origin, ProducerEpoch, ProducerId, Timestamp};
 
 use super::{EncodedBatch, KafkaRules};
 use crate::batch::{BATCH_BYTES_MAX, Batch, BatchBuilder, BatchError, BatchHeader, BatchRole, ProducerStamp};
@@ -41,6 +41,14 @@ pub struct MergeWriter {
     done: Vec<EncodedBatch>,
 }
 
+/// Where a record comes from.
+struct Taken {
+    /// Its offset in the log in which it was published.
+    offset: Offset,
+    /// The value of its header.
+    origin: Bytes,
+}
+
 impl MergeWriter {
     /// A time to live is shortened by what has passed until `now`.
     pub fn new(producer: ProducerId, now: Timestamp, is_compacted: bool) -> Self {
@@ -61,21 +69,46 @@ impl MergeWriter {
         while let end = Offset::new((start.get() / SEQUENCES + 1) * SEQUENCES)
             && let Some(part) = batch.part(&(start..end))?
         {
-            let is_full = self.builder.bytes() >= JOINED_BYTES_TARGET;
-            let compression = Compression::of(batch.codec());
-            let is_alike = !part.header().is_kafka && compression == self.builder.compression();
-            if is_full || !is_alike || start.get() / SEQUENCES != self.last.get() / SEQUENCES {
-                self.close()?;
-            }
-            self.builder.compress_with(compression);
-            if part.header().is_kafka {
-                self.add_kafka(&part, &mut origin_of)
-            } else {
-                self.add_own(&part, &mut origin_of)
-            }?;
+            let mut take = |record: &Record| Some(Taken { offset: record.offset, origin: origin_of(record)? });
+            self.add_in_epoch(&part, start.get() / SEQUENCES, &mut take)?;
             start = end;
         }
         Ok(())
+    }
+
+    /// Like [`Self::add`], for a batch that a third log has merged from the other one. The stamps get the offsets in
+    /// the headers that `origin_of` gives, which must ascend.
+    ///
+    /// # Errors
+    /// When the batch has no stamp, or a record is malformed.
+    pub fn add_merged(
+        &mut self,
+        batch: &Batch,
+        mut origin_of: impl FnMut(&Record) -> Option<Bytes>,
+    ) -> Result<(), BatchError> {
+        let stamp = batch.header().producer.ok_or(BatchError::Unsupported { feature: "a merge without a stamp" })?;
+        let mut take = |record: &Record| {
+            let origin = origin_of(record)?;
+            let offset = Origin::parse(&origin)?.offset;
+            Some(Taken { offset, origin })
+        };
+        self.add_in_epoch(batch, stamp.epoch.into(), &mut take)
+    }
+
+    fn add_in_epoch(
+        &mut self,
+        batch: &Batch,
+        epoch: u64,
+        take: &mut impl FnMut(&Record) -> Option<Taken>,
+    ) -> Result<(), BatchError> {
+        let is_full = self.builder.bytes() >= JOINED_BYTES_TARGET;
+        let compression = Compression::of(batch.codec());
+        let is_alike = !batch.header().is_kafka && compression == self.builder.compression();
+        if is_full || !is_alike || epoch != self.last.get() / SEQUENCES {
+            self.close()?;
+        }
+        self.builder.compress_with(compression);
+        if batch.header().is_kafka { self.add_kafka(batch, take) } else { self.add_own(batch, take) }
     }
 
     /// The batches, in their order.
@@ -86,18 +119,14 @@ impl MergeWriter {
         self.close().map(|()| self.done)
     }
 
-    fn add_own(
-        &mut self,
-        batch: &Batch,
-        origin_of: &mut impl FnMut(&Record) -> Option<Bytes>,
-    ) -> Result<(), BatchError> {
+    fn add_own(&mut self, batch: &Batch, take: &mut impl FnMut(&Record) -> Option<Taken>) -> Result<(), BatchError> {
         for record in batch.records() {
             let mut record = record?;
-            let Some(origin) = origin_of(&record) else { continue };
+            let Some(Taken { offset, origin }) = take(&record) else { continue };
             if self.is_compacted && record.is_expired(self.now) {
                 record.value.clear();
             }
-            let Some(Record { offset, key, value, mut headers, .. }) = record.to_store_anew(self.now) else { continue };
+            let Some(Record { key, value, mut headers, .. }) = record.to_store_anew(self.now) else { continue };
             headers.retain(|header| header.name != ORIGIN_HEADER);
             headers.push(Header { name: ORIGIN_HEADER.into(), value: origin });
             let pushed = self.builder.push(key.as_deref(), &value, &headers);
@@ -108,19 +137,15 @@ impl MergeWriter {
     }
 
     /// It stays a Kafka section, so null values and the producer's times stay.
-    fn add_kafka(
-        &mut self,
-        batch: &Batch,
-        origin_of: &mut impl FnMut(&Record) -> Option<Bytes>,
-    ) -> Result<(), BatchError> {
-        let origins = batch.records().map(|record| record.map(|it| origin_of(&it))).collect::<Result<Vec<_>, _>>()?;
+    fn add_kafka(&mut self, batch: &Batch, take: &mut impl FnMut(&Record) -> Option<Taken>) -> Result<(), BatchError> {
+        let origins = batch.records().map(|record| record.map(|it| take(&it))).collect::<Result<Vec<_>, _>>()?;
         let (mut writer, name) = (KafkaWriter::default(), ORIGIN_HEADER.as_bytes());
         batch.kafka_records()?.visit(|index, record| {
-            if let Some(Some(origin)) = origins.get(index as usize) {
+            if let Some(Some(Taken { offset, origin })) = origins.get(index as usize) {
                 let headers = Vec::from_iter(record.headers().filter(|(it, _)| *it != name));
                 let headers = headers.into_iter().chain([(name, Some(&origin[..]))]);
                 writer.push((writer.record_count(), record.time), (record.key, record.value), headers);
-                self.last = batch.header().base_offset.plus(record.offset_delta.into());
+                self.last = *offset;
             }
             Ok(())
         })?;
@@ -138,8 +163,10 @@ impl MergeWriter {
 
     fn stamp(&mut self, mut batch: EncodedBatch) -> Result<(), BatchError> {
         let epoch = u16::try_from(self.last.get() / SEQUENCES).ok().filter(|it| *it <= ProducerEpoch::MAX.get());
-        let epoch = epoch.ok_or(BatchError::Field { field: "offset for a merge", value: self.last.get() })?;
-        let base_sequence = (self.last.get() % SEQUENCES) as u32 - batch.header.last_offset_delta;
+        let base_sequence = ((self.last.get() % SEQUENCES) as u32).checked_sub(batch.header.last_offset_delta);
+        let unfit = || BatchError::Field { field: "offset for a merge", value: self.last.get() };
+        let epoch = epoch.ok_or_else(unfit)?;
+        let base_sequence = base_sequence.ok_or_else(unfit)?;
         batch.header.producer = Some(ProducerStamp { id: self.producer.get(), epoch, base_sequence });
         batch.header.encode_into(&mut batch.bytes, BatchRole::Plain);
         self.done.push(batch);

@@ -5,6 +5,8 @@ use liftbridge_types::{ConsumerId, GroupEpoch, GroupId, Message, StreamName, Tim
 
 use super::*;
 use crate::cursors::InTransaction;
+use crate::outputs::tests::outputs;
+use crate::{CopiedPosition, PositionCopy};
 
 const STREAM: StreamId = StreamId::new(3);
 const AGREED: LogIndex = LogIndex::new(20);
@@ -189,11 +191,11 @@ fn a_position_in_a_transaction_holds_its_cursor_and_counts_only_with_the_commit_
         let mut coordinator = Cursors::new(PartitionId::default());
         coordinator.set(&set(&own, 5, None), None, None, &context(None)).unwrap();
         coordinator.set(&set(&own, 9, None), Some(transaction), None, &context(None)).unwrap();
-        coordinator.end_transaction(&marker(1, Outcome::Commit));
+        coordinator.end_transaction(&marker(1, Outcome::Commit), &outputs([]), |_| false);
         store(&mut coordinator);
         assert_eq!(coordinator.open_transactions(), [transaction]);
         assert_eq!(coordinator.set(&set(&own, 7, None), None, None, &context(None)), Err(late.clone()));
-        coordinator.end_transaction(&marker(serial, outcome));
+        coordinator.end_transaction(&marker(serial, outcome), &outputs([]), |_| false);
         assert_eq!(coordinator.find(&own, None, &context(None)), Err(late.clone()));
         store(&mut coordinator);
         assert_eq!(coordinator.find(&own, None, &context(None)), Ok(expected));
@@ -256,15 +258,78 @@ fn a_transaction_cannot_have_a_position_in_a_stream_that_is_deleted() {
 fn a_copy_replaces_a_copy_and_leaves_a_commit_alone() {
     let mut coordinator = Cursors::new(PartitionId::default());
     let name = CursorName { cursor: "c".to_owned(), ..name() };
-    let [careful, replacing] = [false, true].map(|replaces_own| Some(crate::PositionCopy { replaces_own }));
+    let [careful, replacing] = [false, true].map(|replaces_own| Some(PositionCopy { replaces_own }));
     for (copy, position, kept) in
         [(careful, 1, 1), (careful, 2, 2), (None, 2, 2), (careful, 9, 2), (replacing, 9, 9), (careful, 7, 7)]
     {
-        let (stream, reset, member, connection_id, owner, transaction) = Default::default();
-        let set =
-            SetCursor { name: name.clone(), position, stream, reset, member, connection_id, owner, transaction, copy };
+        let copy = copy.map(|terms| CopiedPosition { terms, outputs: outputs([]) });
+        let set = SetCursor { copy, ..plain(position) };
         coordinator.set(&set, None, None, &context(None)).unwrap();
         store(&mut coordinator);
         assert_eq!(coordinator.find(&name, None, &context(None)), Ok(kept));
     }
+}
+
+fn plain(position: i64) -> SetCursor {
+    SetCursor {
+        name: CursorName { cursor: "c".to_owned(), ..name() },
+        position,
+        stream: None,
+        reset: false,
+        member: None,
+        connection_id: None,
+        owner: None,
+        transaction: None,
+        copy: None,
+    }
+}
+
+fn kept(coordinator: &Cursors) -> KeptCursor {
+    coordinator.in_streams(|_| Some(STREAM)).next().unwrap()
+}
+
+#[test]
+fn a_link_sees_a_transaction_until_it_sees_its_position() {
+    let mut coordinator = Cursors::new(PartitionId::default());
+    let transaction = Transaction { producer: Default::default(), serial: 1 };
+    coordinator.set(&plain(4), Some(transaction), None, &context(None)).unwrap();
+    store(&mut coordinator);
+    let marker = Marker { producer: transaction.producer, serial: 1, outcome: Outcome::Commit };
+    coordinator.end_transaction(&marker, &outputs([7]), |_| false);
+    assert_eq!(kept(&coordinator).position, None);
+    assert_eq!(kept(&coordinator).open_transaction, Some(transaction));
+    store(&mut coordinator);
+    assert_eq!(kept(&coordinator).position, Some(4));
+    assert_eq!(kept(&coordinator).open_transaction, None);
+}
+
+#[test]
+fn outputs_add_up_over_commits_and_copies_and_end_with_the_cursor() {
+    let mut coordinator = Cursors::new(PartitionId::default());
+    let set = |coordinator: &mut Cursors, request| {
+        coordinator.set(&request, None, None, &context(None)).unwrap();
+        store(coordinator);
+    };
+    set(&mut coordinator, plain(1));
+    let plain_bytes = coordinator.table_use().share.used;
+    for (serial, outcome) in [(1, Outcome::Commit), (2, Outcome::Abort), (3, Outcome::Commit)] {
+        let producer = Default::default();
+        coordinator.set(&plain(4), Some(Transaction { producer, serial }), None, &context(None)).unwrap();
+        coordinator.end_transaction(&Marker { producer, serial, outcome }, &outputs([serial]), |_| false);
+    }
+    set(&mut coordinator, plain(5));
+    assert_eq!(kept(&coordinator).outputs, outputs([1, 3]));
+    assert!(coordinator.table_use().share.used > plain_bytes);
+
+    for output in [1, 9] {
+        let copy = CopiedPosition { terms: PositionCopy { replaces_own: true }, outputs: outputs([output]) };
+        set(&mut coordinator, SetCursor { copy: Some(copy), ..plain(5) });
+        assert!(kept(&coordinator).is_copy);
+        assert_eq!(kept(&coordinator).outputs, outputs([1, 3, output]));
+    }
+
+    set(&mut coordinator, plain(-1));
+    set(&mut coordinator, plain(6));
+    assert_eq!(kept(&coordinator).outputs, outputs([]));
+    assert_eq!(coordinator.table_use().share.used, plain_bytes);
 }

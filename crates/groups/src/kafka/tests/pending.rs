@@ -2,10 +2,10 @@
 
 use liftbridge_partition::Outcome::{self, Abort, Commit};
 use liftbridge_partition::{Marker, Producer};
-use liftbridge_types::{ProducerId, TIME_TO_LIVE_HEADER};
+use liftbridge_types::{ProducerId, StreamId, TIME_TO_LIVE_HEADER};
 
 use super::*;
-use crate::kafka::KafkaOffsetChange;
+use crate::kafka::{KafkaOffsetChange, KeptOffset};
 use crate::{KeepsPositions, Transaction};
 
 fn producer(id: u64) -> Producer {
@@ -25,8 +25,14 @@ impl Groups {
         self.commit(GROUP, committer, offsets).map_or_else(|code| code, |codes| codes[0])
     }
 
+    /// Each producer has written to the stream with its own number.
     fn mark(&mut self, id: u64, serial: u64, outcome: Outcome) {
-        self.end_transaction(&Marker { producer: producer(id), serial, outcome });
+        self.end_transaction(&Marker { producer: producer(id), serial, outcome }, &outputs([id]), |_| false);
+    }
+
+    fn kept_after_restart(&self) -> KeptOffset {
+        let next = replayed(rules(), &self.effects.records, 0);
+        next.get(GROUP).unwrap().offsets.values().next().unwrap().clone()
     }
 }
 
@@ -104,4 +110,39 @@ fn a_pending_offset_is_a_header_that_does_not_expire_and_is_not_restored() {
     let offset = b"\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x07\0\0\0\0\x01\0\0\0\0\0\0\0\x09\0\0";
     assert_eq!(header.name, "pending");
     assert_eq!(header.value, [&transaction[..], offset].concat());
+}
+
+#[test]
+fn outputs_add_up_over_commits_and_copies_and_end_with_the_stream() {
+    let mut groups = Groups::new(rules(), 0);
+    groups.commit_as("", -1, 1);
+    let plain_bytes = groups.table_use().share.used;
+    for (id, outcome) in [(1, Commit), (2, Abort), (3, Commit)] {
+        groups.send(id, 4);
+        groups.mark(id, 1, outcome);
+    }
+    groups.commit_as("", -1, 5);
+    assert_eq!(groups.kept_after_restart().outputs, outputs([1, 3]));
+    assert_eq!(groups.table_use().share.used, plain_bytes + 16);
+
+    let copy = CopiedPosition { terms: PositionCopy { replaces_own: true }, outputs: outputs([9]) };
+    groups.move_offsets(vec![offset_change("t", Some(5))], None, Some(&copy), |_, _| true).unwrap();
+    assert!(groups.kept_after_restart().is_copy);
+    assert_eq!(groups.kept_after_restart().outputs, outputs([1, 3, 9]));
+
+    let mut in_new_stream = offset_change("t", Some(0));
+    in_new_stream.committed.as_mut().unwrap().stream_id = 77;
+    groups.move_offsets(vec![in_new_stream], None, None, |_, _| true).unwrap();
+    assert_eq!(groups.kept_after_restart().outputs, outputs([]));
+    assert_eq!(groups.table_use().share.used, plain_bytes);
+}
+
+#[test]
+fn a_link_sees_the_open_transactions_of_the_present_stream() {
+    let mut groups = Groups::new(rules(), 0);
+    groups.send(1, 4);
+    groups.send(2, 5);
+    let group = groups.get(GROUP).unwrap();
+    assert_eq!(group.transactions_in(|_| Some(StreamId::new(0)))["t"].len(), 2);
+    assert!(group.transactions_in(|_| Some(StreamId::new(77))).is_empty());
 }

@@ -2,7 +2,7 @@
 
 import { get } from "./api.js";
 import { heading, note, table } from "./dom.js";
-import { count, duration, size } from "./text.js";
+import { count, duration, shortTime, size } from "./text.js";
 
 /** @type {import("./dom.js").Column[]} */
 const COLUMNS = [
@@ -10,11 +10,20 @@ const COLUMNS = [
   ["Stream", (it) => it.stream || "–", "code"],
   ["Kind", (it) => it.kind],
   ["State", (it) => it.state],
-  ["Messages behind", (it) => count(it.lag_messages), "number"],
+  ["Messages behind", behind, "number"],
+  ["Missed", (it) => count(it.missed_offsets), "number"],
   ["Time behind", (it) => duration(it.lag_seconds), "number"],
   ["Each second", (it) => size(it.bytes_per_second), "number"],
   ["Remarks", (it) => it.remarks.join("; "), "prose"],
 ];
+
+/** @param {{lag_messages: number, lag_partial: boolean, lag_as_of_ms: number | null}} row */
+function behind(row) {
+  if (!row.lag_partial) return count(row.lag_messages);
+  if (row.lag_messages === 0) return "unknown";
+  const asOf = row.lag_as_of_ms === null ? "" : `, as of ${shortTime(new Date(row.lag_as_of_ms).toISOString())}`;
+  return `at least ${count(row.lag_messages)}${asOf}`;
+}
 
 /** Shows nothing while there is no link. @param {import("./app.js").Visit} visit */
 export function links(visit) {

@@ -119,7 +119,7 @@ impl SessionRequest {
         request: &Request,
     ) -> Result<BTreeMap<TopicIdPartition, ErrorCode>, Failure> {
         let sessions = &self.context.share_groups.sessions;
-        let ids = self.context.topic_ids;
+        let ids = &self.context.topic_ids;
         let before =
             sessions.lock().get_mut(&self.key).map(|session| session.stream_partitions.clone()).unwrap_or_default();
         let mut wanted = BTreeSet::from_iter(

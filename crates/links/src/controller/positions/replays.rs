@@ -7,35 +7,32 @@ use std::time::Duration;
 
 use liftbridge_broker::{LinkError, PositionKind, ReplaysCopy, ReplaysOutcome, SharedLetters};
 use liftbridge_proto::v1::CopiedReplays;
-use liftbridge_types::{Offset, PartitionId, StreamId};
+use liftbridge_types::{Offset, PartitionId};
 use tokio::time::Instant;
 
-use super::{GroupInStream, Logs, Obstacle, SyncMode, local_log};
+use super::{GroupInStream, Logs, SyncMode, Targets, local_log};
 use crate::controller::LinkController;
-use crate::source::{kind_name, states_from_wire};
-use crate::state::{CopyStatus, waiting};
+use crate::source::{queue_label, states_from_wire};
 use crate::stored::Stream;
 
 /// How long one round reads letters.
 const READ_TIME_MAX: Duration = Duration::from_secs(2);
-/// A dead letter stream that cannot be copied must not keep the queue's streams from switching.
-const SWITCH_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// What a link controller remembers of replays.
 #[derive(Default)]
 pub(super) struct ReplaySync {
     pub(super) theirs: Vec<CopiedReplays>,
-    /// By queue: the mirrors in which it has the source's state after this round.
-    pub(super) followed: BTreeMap<String, BTreeSet<StreamId>>,
+    /// By queue: the source's names of the mirrors in which it has the source's state after this round.
+    pub(super) followed: BTreeMap<String, BTreeSet<String>>,
     /// By queue: an earlier answer. The mirror of a busy stream may never have all messages of the newest one.
     held: BTreeMap<String, CopiedReplays>,
-    switch_waits_since: Option<Instant>,
 }
 
-/// One queue in one round. Each mirror comes with its name in the source.
+/// One queue in one round.
 struct QueueRound<'a> {
-    mirrors: &'a [(&'a Stream, String)],
-    followed: Vec<&'a (&'a Stream, String)>,
+    targets: &'a Targets,
+    /// By their names in the source.
+    followed: BTreeMap<&'a String, &'a Stream>,
     logs: &'a Logs,
     mode: SyncMode,
     deadline: Instant,
@@ -46,7 +43,7 @@ impl QueueRound<'_> {
     /// source has not said where one of the streams ends.
     fn has_messages_of(&self, replays: &CopiedReplays) -> Option<bool> {
         let mut has_all = true;
-        for (mirror, source) in &self.followed {
+        for (&source, mirror) in &self.followed {
             for (partition, end) in (0..).zip(&replays.ends.get(source)?.offsets) {
                 let log = local_log(mirror, PositionKind::Queue, self.logs, partition);
                 has_all &= log.is_some_and(|log| *end <= log.end.get());
@@ -57,21 +54,16 @@ impl QueueRound<'_> {
 }
 
 impl LinkController {
-    /// Fails only to make a switch wait. Otherwise the status names the queue, and a later round goes on.
-    pub(super) async fn copy_replays(
-        &mut self,
-        mirrors: &[(&Stream, String)],
-        logs: &Logs,
-        mode: SyncMode,
-    ) -> Result<(), CopyStatus> {
+    /// Returns the queues whose replays are behind. A later round goes on with them.
+    pub(super) async fn copy_replays(&mut self, targets: &Targets, logs: &Logs, mode: SyncMode) -> Vec<GroupInStream> {
         let deadline = Instant::now() + READ_TIME_MAX;
         let mut held = std::mem::take(&mut self.positions.replays.held);
-        let mut holds_up_switch = false;
+        let mut behind = Vec::new();
         for newest in self.positions.replays.theirs.clone() {
-            let Some(ids) = self.positions.replays.followed.get(&newest.queue) else { continue };
-            let followed = Vec::from_iter(mirrors.iter().filter(|(mirror, _)| ids.contains(&mirror.agreed.id)));
-            let round = QueueRound { mirrors, followed, logs, mode, deadline };
-            let group = format!("{}/{}", kind_name(PositionKind::Queue), newest.queue);
+            let Some(names) = self.positions.replays.followed.get(&newest.queue) else { continue };
+            let followed = names.iter().filter_map(|name| targets.get_key_value(name)).collect();
+            let round = QueueRound { targets, followed, logs, mode, deadline };
+            let group = queue_label(&newest.queue);
             let earlier = held.remove(&newest.queue);
             match self.copy_replays_of_queue(&round, newest, earlier).await {
                 Ok(ReplaysOutcome::Finished) => continue,
@@ -82,23 +74,11 @@ impl LinkController {
             // The digest does not cover the source's ends and its partitions in step, so it is asked again.
             self.positions.has_states = false;
             self.positions.is_synced = false;
-            for (mirror, _) in &round.followed {
-                let stream = mirror.name().to_owned();
-                let key = GroupInStream { stream_id: mirror.agreed.id, stream, group: group.clone() };
-                self.positions.obstacles.entry(key).or_insert(Obstacle::ReplaysBehind);
-                holds_up_switch |= mode == SyncMode::EndOfSwitch && self.links.is_ready_to_switch(mirror);
+            for &stream in round.followed.keys() {
+                behind.push(GroupInStream { stream: stream.clone(), group: group.clone() });
             }
         }
-
-        let since = self.positions.replays.switch_waits_since.take().unwrap_or_else(Instant::now);
-        if holds_up_switch {
-            if since.elapsed() < SWITCH_WAIT_MAX {
-                self.positions.replays.switch_waits_since = Some(since);
-                return Err(waiting("the replays of dead letters are behind"));
-            }
-            tracing::warn!(link = %self.link.name, "after this switch, dead letters that were replayed may wait again");
-        }
-        Ok(())
+        behind
     }
 
     async fn copy_replays_of_queue(
@@ -134,7 +114,7 @@ impl LinkController {
         // A letter names its stream as the cluster did that has made it.
         let mut kept_streams = BTreeSet::from_iter(queue.streams.keys().map(ToString::to_string));
         kept_streams.extend(theirs.ends.keys().cloned());
-        for (mirror, source) in &round.followed {
+        for (&source, mirror) in &round.followed {
             kept_streams.remove(mirror.name());
             kept_streams.remove(source);
         }
@@ -149,8 +129,7 @@ impl LinkController {
         let name = if theirs.source_cluster == self.links.broker.cluster_id() {
             theirs.source_stream.as_str()
         } else {
-            let (mirror, _) = round.mirrors.iter().find(|(_, source)| *source == theirs.stream)?;
-            mirror.name()
+            round.targets.get(&theirs.stream)?.name()
         };
         self.links.stream(name).filter(|stream| stream.stored.identity == theirs.identity)
     }

@@ -13,6 +13,7 @@ use super::{Read, ReadFailure, Reader, chunk_of};
 use crate::errors::SubscribeError;
 use crate::partition::Partition;
 use crate::read::delivery::{Chunk, Form, READ_BYTES_MODEST};
+use crate::read::visibility::without_hidden;
 use crate::threads::spawn_blocking;
 use crate::turn::PeerEvent;
 
@@ -107,6 +108,7 @@ impl Reader {
     fn begin_reading(&mut self, span: Range<Offset>, form: Form) -> Blocking<Finished> {
         let (view, owner, earlier) = (self.view.clone(), self.owner.clone(), self.files.open.take());
         let (server, isolation) = (Arc::clone(&self.partition.context.server), self.isolation);
+        let hidden = self.partition.published_state().hidden();
         self.partition.blocking(move || {
             // Batches that are read together share one piece of memory, so a single one of them may hold all of it.
             let share = server.read_budget.share(owner.as_ref(), form.read_bytes_target());
@@ -116,6 +118,7 @@ impl Reader {
             // likes.
             let chunk = files.read(span.end, bytes).map_err(NoChunk::Read).and_then(|batches| {
                 let batches = isolation.screen(&view, batches).map_err(NoChunk::Undecided)?;
+                let batches = without_hidden(batches, &hidden).map_err(NoChunk::Batch)?;
                 let share = share.and_then(|share| share.grow_to(form.memory_for(&batches)));
                 chunk_of(&span, form, batches, share).map_err(NoChunk::Batch)
             });

@@ -8,7 +8,7 @@ use liftbridge_types::Offset;
 use super::{AtEnd, Subscription};
 use crate::errors::SubscriptionEnd;
 use crate::read::position::ReadRange;
-use crate::read::visibility::BatchMarks;
+use crate::read::visibility::{BatchMarks, without_hidden};
 
 /// How long the search may take. A request that another server has passed on ends after seven seconds.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(4);
@@ -21,6 +21,7 @@ impl Subscription {
         let last = end.previous()?;
         // Usually the last batch is in memory, and has a record at each of its offsets.
         let tail = self.reader.view.read_tail(last, end, 1).unwrap_or_default();
+        let tail = without_hidden(tail, &self.reader.partition.published_state().hidden()).unwrap_or_default();
         if tail.first().filter(|batch| batch.role() == BatchRole::Plain).map(|batch| batch.header()).is_some_and(
             |header| {
                 BatchMarks::of(header).are_none()

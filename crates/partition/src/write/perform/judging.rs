@@ -70,6 +70,7 @@ impl Cycle<'_> {
         let judged = open.producers.load(&open.log, &mut open.damaged).map(|held| {
             held.with(|state| match continues_batch {
                 true => (state.judge_ids(&claim, now, window), false),
+                false if follows_strays(claims, state) => (state.judge_ids(&claim, now, window), false),
                 false if let Some(last) = lacks_beginning(claims, state) => (Verdict::OutOfSequence { last }, false),
                 false => {
                     (state.judge(&claim, now, window), claim.stamp.is_some_and(|it| !state.table.knows(it.producer)))
@@ -147,4 +148,14 @@ fn judge_by_transaction(claims: &Claims, log: &CommitLog) -> Option<Verdict> {
 fn lacks_beginning(claims: &Claims, state: &Producers) -> Option<Sequence> {
     let stamp = claims.stamp.filter(|stamp| claims.is_transactional && stamp.after.is_some())?;
     state.table.newest_of(stamp.producer).filter(|newest| newest.epoch < stamp.epoch).map(|newest| newest.last())
+}
+
+/// Whether this is a producer's first new batch since a takeover. The former source may have acknowledged the ones
+/// between, so the producer cannot send them again. A batch that names the one before it still has to follow that.
+fn follows_strays(claims: &Claims, state: &Producers) -> bool {
+    let Some(taken_over_at) = claims.taken_over_at else { return false };
+    let Some(stamp) = claims.stamp.filter(|stamp| stamp.after.is_none()) else { return false };
+    let Some(newest) = state.table.newest_of(stamp.producer) else { return false };
+    let is_new = stamp.epoch > newest.epoch || (stamp.epoch == newest.epoch && stamp.sequence.is_after(newest.last()));
+    is_new && newest.end() <= taken_over_at
 }

@@ -35,6 +35,9 @@ pub enum KafkaRefusal {
     /// The stream takes nothing from this writer.
     #[error("{0}")]
     Writer(&'static str),
+    /// A switch moves the writers. The producer should try again, because its address may soon lead to the new source.
+    #[error("a switch moves the writers of the topic: produce to the cluster in which it is writable")]
+    Switch,
     /// The batch is too large as it was sent.
     #[error("the batch has {bytes} bytes, and `max.message.bytes` is {limit}")]
     BatchTooLarge {
@@ -105,6 +108,10 @@ impl StreamPolicy {
         if_bad_delay: IfBadDelay,
         mut look: impl FnMut(u32, Content<'_>),
     ) -> Result<CheckedBatch, KafkaRefusal> {
+        // The switch waits for open transactions, so their producers have to give up.
+        if self.switch_phase.is_some() && writer == Writer::Client && !batch.head().is_transactional {
+            return Err(KafkaRefusal::Switch);
+        }
         self.refusal_of(writer).map_or(Ok(()), |text| Err(KafkaRefusal::Writer(text)))?;
         let limit = self.kafka.batch_bytes_max.unwrap_or(topic_config::BATCH_BYTES_DEFAULT);
         if writer == Writer::Client && batch.wire_bytes() > limit {

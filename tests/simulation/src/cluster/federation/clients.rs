@@ -144,7 +144,7 @@ impl Federation {
                 let reports = Arc::clone(&self.reports);
                 self.sites[site].serve(server, |client| async move {
                     let kept = client.broker.links().local_positions(&[STREAM.to_owned()].into()).await;
-                    reports.lock().positions.insert((site, server), kept.unwrap_or_default());
+                    reports.lock().positions.insert((site, server), kept.groups);
                 });
             }
             let reports = Arc::clone(&self.reports);

@@ -33,6 +33,7 @@ impl Federation {
             let sent_bytes = self.area.batch_bytes();
             self.start_all();
             self.poll_status();
+            self.drain_application();
             self.pass(CHECK_INTERVAL)?;
             let is_silent = (sent_bytes == self.area.batch_bytes())
                 .then_some(())
@@ -100,7 +101,7 @@ impl Federation {
             (0..self.sites.len()).try_for_each(|site| self.observe(site))?;
         }
         match self.plan.kind {
-            Kind::Mirror(_) => self.check_mirrors(),
+            Kind::Mirror(_) => self.check_mirrors().and_then(|()| self.check_application_end()),
             Kind::Merge(rule) => self.check_merges(rule),
         }
     }

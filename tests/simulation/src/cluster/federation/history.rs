@@ -10,7 +10,7 @@ use liftbridge_types::{Offset, StreamId, Timestamp};
 
 use super::plan::Kind;
 use super::site::Site;
-use super::{CONFLICTS, Federation, STREAM};
+use super::{CONFLICTS, Federation, STREAM, application};
 use crate::cluster::parcel::number_of;
 use crate::cluster::replica::Replica;
 
@@ -45,6 +45,8 @@ struct LogKey {
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     logs: BTreeMap<LogKey, History>,
+    /// Those of them that belong to the application. Its messages have numbers of their own.
+    application_logs: BTreeSet<LogKey>,
     /// Each message as its own cluster has committed it.
     pub(super) originals: BTreeMap<u64, StoredMessage>,
     /// The messages that a link has listed as strays, or as missed.
@@ -116,7 +118,8 @@ impl Ledger {
 
     /// Those of one partition in all clusters, also of deleted streams.
     pub(super) fn all(&self, partition: u32) -> impl Iterator<Item = (usize, &History)> {
-        self.logs.iter().filter(move |(log, _)| log.partition == partition).map(|(log, history)| (log.site, history))
+        let linked = self.logs.iter().filter(|(log, _)| !self.application_logs.contains(log));
+        linked.filter(move |(log, _)| log.partition == partition).map(|(log, history)| (log.site, history))
     }
 
     pub(super) fn forget_logs(&mut self) {
@@ -140,8 +143,12 @@ impl Federation {
     pub(super) fn observe(&mut self, site: usize) -> Result<(), String> {
         let leaders = self.sites[site].leaders().map(|leader| (leader.target(), leader));
         let mut found = Vec::new();
-        for (target, leader) in leaders.filter(|(it, _)| [STREAM, CONFLICTS].contains(&it.name.as_str())) {
+        let is_judged = |name: &str| [STREAM, CONFLICTS].contains(&name) || application::STREAMS.contains(&name);
+        for (target, leader) in leaders.filter(|(it, _)| is_judged(it.name.as_str())) {
             let log = LogKey { site, stream: target.key.stream, partition: target.key.partition.get() };
+            if application::STREAMS.contains(&target.name.as_str()) {
+                self.ledger.application_logs.insert(log);
+            }
             let new = self.ledger.logs.entry(log).or_default().read(leader)?;
             found.extend(new.into_iter().map(|stored| (log, stored, target.name.as_str() == STREAM)));
         }

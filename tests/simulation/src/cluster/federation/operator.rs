@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use liftbridge_metadata_raft::{Command, CreateStream, ReplicaCount};
 use liftbridge_proto::v1::change_link_request::Change;
-use liftbridge_proto::v1::{ChangeLinkRequest, TakeoverTerms};
+use liftbridge_proto::v1::{ChangeLinkRequest, FailoverTerms, TakeoverTerms, failover_terms};
 use liftbridge_types::{SettingOverrides, StreamName, Subject};
 
 use super::plan::{Cleaning, Failover, Kind};
-use super::{Federation, SETUP_TIMEOUT, STREAM};
+use super::{Federation, SETUP_TIMEOUT, STREAM, application};
 
 const MESSAGES_KEPT: u64 = 15;
 
@@ -68,7 +68,10 @@ impl Federation {
         }
         if failover == Failover::Switches || self.dice.percent(50) {
             let within = [300, 5000, 120_000][self.dice.index(3)];
-            self.command(site, STREAM, Change::SwitchWithinMs(within));
+            // Without force, a group that has committed in the mirror has the switch refused.
+            let is_forced = self.dice.percent(80);
+            let kind = Some(failover_terms::Kind::SwitchWithinMs(within));
+            self.command(site, STREAM, Change::Failover(FailoverTerms { kind, is_forced, ..FailoverTerms::default() }));
             return format!("site {site} switches");
         }
         if failover == Failover::Takeovers && !self.knows_all_takeovers(site) {
@@ -99,6 +102,9 @@ impl Federation {
     pub(super) fn apply_remedies(&mut self) -> String {
         let status = std::mem::take(&mut self.reports.lock().status);
         for (site, row) in status.iter().flat_map(|(site, rows)| rows.iter().map(move |row| (*site, row))) {
+            if application::STREAMS.contains(&row.stream.as_str()) {
+                continue;
+            }
             let change = match (row.state.as_str(), self.plan.kind) {
                 ("missed" | "two-writers", _) | ("parted" | "recreated", Kind::Merge(_)) => Change::Accept(true),
                 ("parted" | "recreated", _) => Change::Reset(true),

@@ -177,16 +177,28 @@ impl Site {
     }
 
     pub(super) fn stream(&self) -> Option<&Arc<Stream>> {
-        self.state.as_ref()?.streams().get(STREAM)
+        self.stream_named(STREAM)
+    }
+
+    pub(super) fn stream_named(&self, name: &str) -> Option<&Arc<Stream>> {
+        self.state.as_ref()?.streams().get(name)
     }
 
     /// Whether it has the stream, and takes its publishers.
     pub(super) fn is_writer(&self) -> bool {
-        self.stream().is_some_and(|stream| !stream.overrides.topic_configs.is_mirror())
+        self.is_writer_of(STREAM)
+    }
+
+    pub(super) fn is_writer_of(&self, name: &str) -> bool {
+        self.stream_named(name).is_some_and(|stream| !stream.overrides.topic_configs.is_mirror())
     }
 
     pub(super) fn stored(&self) -> StoredStream {
-        let entry = self.state.as_ref().and_then(|state| state.links().streams.get(STREAM));
+        self.stored_of(STREAM)
+    }
+
+    pub(super) fn stored_of(&self, name: &str) -> StoredStream {
+        let entry = self.state.as_ref().and_then(|state| state.links().streams.get(name));
         StoredStream::decode(entry.map(|it| it.entry.value.clone()).unwrap_or_default()).expect("the links wrote it")
     }
 

@@ -18,7 +18,19 @@ use crate::cluster::words::Target;
 impl Client {
     /// Makes one request. Only a process that opens its name may lack a producer.
     pub(in crate::cluster) async fn act(&self, dialect: Dialect, present: Option<Producer>, act: Act) -> Acted {
-        let (calls, name, producer) = (self.broker.transactions(), name_of(dialect), present.unwrap_or_default());
+        self.act_as(name_of(dialect), dialect, present, act).await
+    }
+
+    /// The same under another transactional name, which is also that of its cursor.
+    pub(in crate::cluster) async fn act_as(
+        &self,
+        name: String,
+        dialect: Dialect,
+        present: Option<Producer>,
+        act: Act,
+    ) -> Acted {
+        let calls = self.broker.transactions();
+        let producer = present.unwrap_or_default();
         let answer = match act {
             Act::Open { timeout } => {
                 let timeout = timeout.as_millis().try_into().expect("it is short");
@@ -37,7 +49,7 @@ impl Client {
             },
             Act::SetPosition(target, position) => {
                 let set = SetCursor {
-                    name: cursor_of(dialect, &target),
+                    name: cursor_of(name, &target),
                     position: position.cast_signed(),
                     stream: Some(target.key.stream),
                     reset: false,
@@ -101,7 +113,7 @@ impl Client {
 
     /// The position that the transactions of a dialect keep; 0 = there is none.
     pub(in crate::cluster) async fn find_position(&self, dialect: Dialect, target: &Target) -> Option<u64> {
-        let fetch = FetchCursor { name: cursor_of(dialect, target), reader: None, connection_id: None };
+        let fetch = FetchCursor { name: cursor_of(name_of(dialect), target), reader: None, connection_id: None };
         let found = self.broker.cursors().fetch_cursor(self.admit(fetch)).await.ok()?;
         Some(found.position.try_into().unwrap_or(0))
     }
@@ -120,6 +132,6 @@ impl Client {
     }
 }
 
-fn cursor_of(dialect: Dialect, Target { name, key }: &Target) -> CursorName {
-    CursorName { cursor: name_of(dialect), stream: name.to_string(), partition: key.partition.to_wire() }
+fn cursor_of(cursor: String, Target { name, key }: &Target) -> CursorName {
+    CursorName { cursor, stream: name.to_string(), partition: key.partition.to_wire() }
 }

@@ -1,0 +1,51 @@
+//! The streams that have the same offsets in another cluster, and the gaps that takeovers have left in them.
+
+use std::ops::Range;
+
+use liftbridge_metadata_raft::FAILOVER_LEVEL;
+use liftbridge_types::{Offset, PartitionId, StreamId};
+
+use crate::broker::KafkaCalls;
+
+/// A stream that is a mirror, or has been one. Its clients may come from another cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MirroredStream {
+    /// Its id here.
+    pub id: StreamId,
+    /// Whether it is a mirror now.
+    pub is_mirror: bool,
+    /// `None` if it has a topic id of its own.
+    pub first: Option<FirstStream>,
+}
+
+/// The stream with which a line of mirrors began.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FirstStream {
+    /// Its cluster.
+    pub cluster_id: String,
+    /// Its id there.
+    pub id: StreamId,
+}
+
+impl KafkaCalls<'_> {
+    /// A number that grows with each change of the metadata.
+    pub fn metadata_version(self) -> u64 {
+        self.node.member.metadata.applied().get()
+    }
+
+    /// `None` if the links of this server do not run.
+    pub fn mirrored_streams(self) -> Option<Vec<MirroredStream>> {
+        Some(self.node.link_service()?.mirrored_streams())
+    }
+
+    /// Whether all servers of the cluster know that the clients of such streams move.
+    pub fn knows_failovers(self) -> bool {
+        self.feature_level() >= FAILOVER_LEVEL
+    }
+
+    /// The offsets that takeovers have skipped in a partition, ascending.
+    pub fn gaps(self, stream: StreamId, partition: PartitionId) -> Vec<Range<Offset>> {
+        let Some(stream) = self.node.replicas.streams.get_by_id(stream) else { return Vec::new() };
+        self.node.member.metadata.state().links().gaps(stream.name.as_str(), partition).to_vec()
+    }
+}

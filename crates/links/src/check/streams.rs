@@ -1,0 +1,132 @@
+//! The part of a check about data: states and lag, the problems of a failover's plan, and the schema registry.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use liftbridge_broker::{LinkError, LinkRefusal};
+use liftbridge_proto::v1::failover_terms::Kind;
+use liftbridge_proto::v1::{FailoverTerms, LinkFact, LinkedStreamStatus, SourceDescription, TakeoverTerms};
+use liftbridge_types::internal_streams::SCHEMAS;
+
+use super::LinkCheck;
+use super::findings::{Finding, Verdict};
+use crate::Links;
+use crate::facts::fact;
+use crate::failover::plan::{Effect, Plan, Problem};
+use crate::state::State;
+
+/// The default of `links switch --within`.
+const SWITCH_WITHIN_MS: u64 = 120_000;
+/// The value of `schemas.registry` with which a cluster keeps its schemas in `__schemas`.
+const OWN_REGISTRY: &str = "internal";
+
+impl Links {
+    /// Whether one of these streams needs the schemas in this cluster's `__schemas`.
+    pub(crate) async fn uses_own_registry(&self, streams: &BTreeSet<String>) -> bool {
+        self.local().schema_registry() == OWN_REGISTRY && self.local().uses_schemas(streams).await
+    }
+}
+
+impl LinkCheck<'_> {
+    /// Streams that were taken over are left out: they are here already.
+    pub(super) fn state_findings(&self) -> Vec<Finding> {
+        let rows = self.rows.iter().filter(|row| row.link == self.link.name && row.kind != "source");
+        rows.filter_map(|row| finding_of_row(row, self.terms.lag_max)).collect()
+    }
+
+    /// The plan of a switch has the problems of a takeover too, and those that only the source knows.
+    pub(super) async fn plan_findings(&self) -> Vec<Finding> {
+        if self.streams.iter().all(|stream| stream.stored.mirrored.is_none()) {
+            return Vec::new();
+        }
+        let mut findings = Vec::new();
+        let mut plan = self.plan(Kind::SwitchWithinMs(SWITCH_WITHIN_MS)).await;
+        if let Err(error) = &plan {
+            let text = format!("a switch cannot be planned, see `links status`: {error}");
+            findings.push(Finding::public(fact("switch-not-planned", text), Verdict::NO_SWITCH));
+            plan = self.plan(Kind::Takeover(TakeoverTerms::default())).await;
+        }
+        match plan {
+            Ok(plan) => findings.extend(plan.problems.into_iter().filter_map(finding_of_problem)),
+            Err(error) => findings.push(Finding::unchecked("the copied positions", error)),
+        }
+        findings
+    }
+
+    async fn plan(&self, kind: Kind) -> Result<Plan, LinkError> {
+        let terms = FailoverTerms { kind: Some(kind), link: self.link.name.clone(), ..FailoverTerms::default() };
+        self.in_time(self.links.plan_failover("*", &terms).boxed()).await
+    }
+
+    /// Whether the ids in the copied messages would mean the same schemas here.
+    pub(super) fn registry_finding(&self, source: &SourceDescription) -> Option<Finding> {
+        let Some(uses_schemas) = source.uses_schemas else {
+            let cause = "the source's release does not tell them: upgrade it";
+            return Some(Finding::unchecked("the link back, dead letter streams, outputs and schemas", cause));
+        };
+        if source.schema_registry.contains("://") && source.schema_registry != self.links.local().schema_registry() {
+            let text = "the source uses an outside registry that this cluster does not: compare `schemas.registry`";
+            return Some(Finding::public(fact("other-registry", text), Verdict::READY));
+        }
+        if !uses_schemas {
+            return None;
+        }
+
+        if self.links.stream(SCHEMAS.name).is_some_and(|registry| registry.version > 0) {
+            // However young a missing schema is, no message with it could be decoded. A switch waits for it.
+            let is_behind = |row: &&LinkedStreamStatus| row.lag_messages > 0 || row.state != State::Copying.name();
+            let row =
+                self.rows.iter().find(|row| row.stream == SCHEMAS.name && row.kind == "mirror").filter(is_behind)?;
+            let text = "the mirror of the registry may lack schemas: see `__schemas` in `links status`";
+            let behind = LinkFact { state: row.state.clone(), ..fact("registry-behind", text) };
+            return Some(Finding::public(behind, Verdict::NO_TAKEOVER));
+        }
+        let mut sources = self.streams.iter().flat_map(|stream| stream.sources_in(&self.link.stored.cluster_id));
+        let is_ignored = sources.all(|source| source.options.as_ref().is_some_and(|options| options.ignores_schemas));
+        let text = format!(
+            "the streams use the source's registry, which has no mirror here: run `links mirror {} __schemas`",
+            self.link.name
+        );
+        let verdict = if is_ignored { Verdict::READY } else { Verdict::NOT_READY };
+        Some(Finding::public(fact("registry-not-mirrored", text), verdict))
+    }
+}
+
+fn finding_of_row(row: &LinkedStreamStatus, lag_max: Duration) -> Option<Finding> {
+    let name = if row.stream.is_empty() { "the link".to_owned() } else { format!("`{}`", row.stream) };
+    let lag = Duration::from_millis(row.lag_ms);
+    let found = if State::from_name(&row.state) > State::Copying {
+        fact("not-copying", format_args!("{name} is `{}`: {}", row.state, row.detail))
+    } else if lag > lag_max {
+        let text = format!(
+            "{name} is {} behind, and {} is allowed: see its rate and open transactions in `links status`",
+            humantime::format_duration(lag),
+            humantime::format_duration(lag_max)
+        );
+        let count = if row.is_lag_partial && row.lag_messages == 0 { None } else { Some(row.lag_messages) };
+        LinkFact { lag_ms: Some(row.lag_ms), count, ..fact("lag", text) }
+    } else {
+        return None;
+    };
+    let found = LinkFact { stream: row.stream.clone(), state: row.state.clone(), ..found };
+    Some(Finding::public(found, Verdict::NOT_READY))
+}
+
+fn finding_of_problem(Problem { fact, effect }: Problem) -> Option<Finding> {
+    let verdict = match (fact.kind.as_str(), effect) {
+        // The rows have told that.
+        ("not-copying", _) => return None,
+        ("positions-unknown", _) => Verdict::UNKNOWN,
+        ("far-behind", _) => Verdict::NO_SWITCH,
+        // Members keep a position from being copied. And what a switch refuses to leave behind, a takeover does leave.
+        ("group-has-members", _) | (_, Effect::NeedsForce | Effect::Refuses(LinkRefusal::SourceGone)) => {
+            Verdict::NOT_READY
+        }
+        (_, Effect::Refuses(_)) => Verdict::NO_SWITCH,
+        (_, Effect::Warns) => Verdict::READY,
+    };
+    // The others may name groups, and streams that only the source has.
+    let is_public = matches!(effect, Effect::Refuses(_));
+    Some(if is_public { Finding::public(fact, verdict) } else { Finding::new(fact, verdict) })
+}

@@ -1,0 +1,229 @@
+//! What speaks against a failover. A switch is refused for it. A takeover only tells, because there may be no choice.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+
+use liftbridge_broker::{LinkError, LinkRefusal};
+use liftbridge_proto::v1::failover_terms::Kind;
+use liftbridge_proto::v1::{FailoverTerms, LinkFact, LinkedStreamStatus, SourceStream};
+use liftbridge_types::matches_name;
+
+use crate::Links;
+use crate::patterns::CopyKind;
+use crate::controller::choosing::{Chooser, Verdict};
+use super::plan::{LinkedStreams, Plan, SourceAnswers};
+use crate::controller::{MatchedStream, matching_pattern};
+use crate::facts::fact;
+use crate::rules::switches::is_switching;
+use crate::state::State;
+use crate::stored::Stream;
+
+/// The text of a refusal travels in a header.
+const LISTED_PROBLEMS_MAX: usize = 8;
+/// A smaller lag never refuses a switch, however short its time limit is.
+const REFUSED_LAG_MS_MIN: u64 = 60_000;
+
+pub(crate) struct Problem {
+    pub(crate) fact: LinkFact,
+    pub(crate) effect: Effect,
+}
+
+/// What a problem does to a switch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Effect {
+    Warns,
+    NeedsForce,
+    Refuses(LinkRefusal),
+}
+
+impl Problem {
+    fn of_stream(stream: &str, kind: &str, effect: Effect, text: impl Display) -> Self {
+        let fact = LinkFact { stream: stream.to_owned(), ..fact(kind, format_args!("`{stream}`: {text}")) };
+        Self { fact, effect }
+    }
+
+    pub(super) fn positions_unknown() -> Self {
+        let text =
+            "Some positions cannot be read here now, so the plan may lack groups and the streams of their results";
+        Self { fact: fact("positions-unknown", text), effect: Effect::Warns }
+    }
+}
+
+impl Plan {
+    /// Fails with the problems that refuse a switch.
+    pub(super) fn check(&self, terms: &FailoverTerms) -> Result<(), LinkError> {
+        let mut refusal = None;
+        let mut texts = Vec::new();
+        for Problem { fact, effect } in &self.problems {
+            match effect {
+                Effect::Refuses(reason) => refusal = refusal.or(Some(*reason)),
+                Effect::NeedsForce if !terms.is_forced => {}
+                Effect::NeedsForce | Effect::Warns => continue,
+            }
+            texts.push(format!("{:.400}", fact.text));
+        }
+        if texts.is_empty() {
+            return Ok(());
+        }
+        if texts.len() > LISTED_PROBLEMS_MAX {
+            let more = texts.drain(LISTED_PROBLEMS_MAX..).count();
+            texts.push(format!("`links check` lists {more} more"));
+        }
+        if refusal.is_none() {
+            texts.push("`--force` tries the switch all the same".to_owned());
+        }
+        Err(refusal
+            .unwrap_or(LinkRefusal::NotReady)
+            .because(format_args!("nothing was switched. {}", texts.join(". "))))
+    }
+
+    pub(super) fn lacks_mirrors(&self) -> bool {
+        let mut refusing = self.problems.iter().filter(|it| it.effect == Effect::NeedsForce);
+        refusing.any(|it| matches!(it.fact.kind.as_str(), "not-mirrored" | "dead-letters-not-mirrored"))
+    }
+
+    /// The labels of the source's queues that have no copy here.
+    pub(super) fn uncopied_queues(&self) -> BTreeSet<&String> {
+        let facts = self.rows.iter().flat_map(|row| &row.facts);
+        let uncopied = facts.filter(|it| matches!(it.kind.as_str(), "queue-name-taken" | "queue-needs-upgrade"));
+        uncopied.map(|it| &it.group).collect()
+    }
+
+    /// Checks that the source would hand each stream over.
+    pub(super) fn check_sources(
+        &mut self, links: &Links,
+        mirrors: &[&Stream],
+        linked: &LinkedStreams,
+        source: &SourceAnswers,
+        terms: &FailoverTerms,
+    ) {
+        if source.description.lacks_link_to_caller {
+            let link = source.link.name.clone();
+            let text = format!("A switch needs a link in each direction: run `links add` in `{link}`");
+            let fact = LinkFact { link, ..fact(LinkRefusal::NoLink.reason(), text) };
+            self.problems.push(Problem { fact, effect: Effect::Refuses(LinkRefusal::NoLink) });
+        }
+        let described = BTreeMap::from_iter(source.description.streams.iter().map(|it| (&it.name, it)));
+        let mut queue_targets = BTreeSet::new();
+        for mirror in mirrors {
+            let theirs = mirror.counterpart().and_then(|other| described.get(&other.stream)).copied();
+            let theirs = theirs.filter(|it| it.identity == mirror.stored.identity);
+            self.problems.extend(refusal_of(mirror, theirs));
+            if let Some(theirs) = theirs {
+                self.source_generations.insert(mirror.name().to_owned(), theirs.generation);
+                queue_targets.extend(&theirs.queue_targets);
+            }
+        }
+        // A target that is a mirror there may have this cluster as its source.
+        queue_targets.retain(|name| described.get(name).is_none_or(|theirs| theirs.source_cluster.is_empty()));
+        for name in queue_targets.into_iter().filter(|name| !linked.local_names.contains_key(*name)) {
+            // A deployment may have created the queue in both clusters. It then works with the stream here.
+            let has_namesake = links.stream(name).is_some_and(|own| own.counterpart().is_none());
+            let effect = if terms.only_named || has_namesake { Effect::Warns } else { Effect::NeedsForce };
+            let remedy = if has_namesake {
+                "delete the stream of that name here to get them"
+            } else {
+                "the link needs `Subscribe` on it, and must not exclude it"
+            };
+            let text = format!("the dead letters or retries in it have no mirror here: {remedy}");
+            self.problems.push(Problem::of_stream(name, "dead-letters-not-mirrored", effect, text));
+        }
+    }
+
+    /// Checks for streams of the source that the operator means, and that would stay there for lack of a mirror.
+    pub(super) fn check_unmirrored(
+        &mut self,
+        linked: &LinkedStreams,
+        source: &SourceAnswers,
+        pattern: &str,
+        chooser: &Chooser<'_>,
+    ) {
+        let link = &source.link.stored;
+        for stream in &source.description.streams {
+            let Some(options) = matching_pattern(&link.mirrors, stream) else { continue };
+            let matched = MatchedStream { cluster: &source.description, stream, options };
+            let name = matched.local_name();
+            let is_here = linked.local_names.contains_key(&stream.name)
+                || matches!(chooser.verdict(matched, CopyKind::Mirror), Verdict::Skipped(_))
+                || matching_pattern(&link.merges, stream).is_some();
+            if !is_here && matches_name(pattern, &name) {
+                let text = "the source has this stream, but it has no mirror here yet: see `links status`";
+                self.problems.push(Problem::of_stream(&name, "not-mirrored", Effect::NeedsForce, text));
+            }
+        }
+    }
+
+    /// Takes from the status what is not copied.
+    pub(super) fn check_status(&mut self, mirrors: &[&Stream], terms: &FailoverTerms) {
+        let mirrors = BTreeMap::from_iter(mirrors.iter().map(|mirror| (mirror.name(), mirror)));
+        for row in &self.rows {
+            let Some(mirror) = mirrors.get(row.stream.as_str()) else { continue };
+            // A takeover tells the state together with its losses.
+            if let Some(Kind::SwitchWithinMs(within_ms)) = terms.kind {
+                self.problems.extend(problem_of_state(mirror, row, within_ms));
+            }
+            for note in &row.facts {
+                let Some(effect) = effect_of_note(&note.kind) else { continue };
+                let fact = LinkFact { text: format!("`{}`: {}", row.stream, note.text), ..note.clone() };
+                self.problems.push(Problem { fact, effect });
+            }
+        }
+    }
+}
+
+fn refusal_of(mirror: &Stream, theirs: Option<&SourceStream>) -> Option<Problem> {
+    let refuse = |refusal: LinkRefusal, text| {
+        Some(Problem::of_stream(mirror.name(), refusal.reason(), Effect::Refuses(refusal), text))
+    };
+    let Some(theirs) = theirs else {
+        return refuse(LinkRefusal::SourceGone, "its source is gone, or was created again: see `links status`");
+    };
+    if mirror.stored.handover.is_some() && !is_switching(&mirror.stored) {
+        return refuse(LinkRefusal::ChangingWriter, "it is changing its writer already");
+    }
+    // In a chain of mirrors, the first cluster would stay writable beside this one.
+    if !theirs.source_cluster.is_empty() && !is_switching(&mirror.stored) {
+        let text = "its source is a mirror, too: a switch takes the place of the cluster that is writable";
+        return refuse(LinkRefusal::SourceIsMirror, text);
+    }
+    if !theirs.conflicts.is_empty() {
+        return refuse(LinkRefusal::HasMerge, "the stream has a merge there, so it cannot become a mirror");
+    }
+    if theirs.refuses_demotion {
+        return refuse(LinkRefusal::SourceRefused, "the link's login needs `AlterStream` on it in the source");
+    }
+    None
+}
+
+/// A switch that cannot finish keeps all publishers out until it is given up.
+fn problem_of_state(mirror: &Stream, row: &LinkedStreamStatus, within_ms: u64) -> Option<Problem> {
+    let stops_at_loss = mirror.counterpart().and_then(|it| it.options.as_ref()).is_some_and(|it| it.stops_at_gap);
+    let effect = match State::from_name(&row.state) {
+        State::Copying if row.lag_messages > 0 && row.lag_ms > within_ms.max(REFUSED_LAG_MS_MIN) => {
+            let text = format!("it is {} s behind: let it catch up, or raise `--within`", row.lag_ms / 1000);
+            return Some(Problem::of_stream(&row.stream, "far-behind", Effect::NeedsForce, text));
+        }
+        // The source has just said itself whether it is a mirror.
+        State::NoWriter => return None,
+        State::Waiting | State::TwoWriters => Effect::Warns,
+        State::Missed if !stops_at_loss => Effect::Warns,
+        state if state.needs_operator() => Effect::NeedsForce,
+        _ => return None,
+    };
+    let text = format!("it is `{}`: {}", row.state, row.detail);
+    let mut problem = Problem::of_stream(&row.stream, "not-copying", effect, text);
+    problem.fact.state.clone_from(&row.state);
+    Some(problem)
+}
+
+fn effect_of_note(kind: &str) -> Option<Effect> {
+    match kind {
+        "position-not-stored" | "output-not-mirrored" | "queue-needs-upgrade" | "queue-memory-full"
+        | "queue-name-taken" | "queue-lacks-jobs" | "group-lacks-messages" => Some(Effect::NeedsForce),
+        // A switch waits for these.
+        "group-has-members" | "position-awaits-output" | "queue-replays-behind"
+        // These may be what the operator wants.
+        | "group-has-committed" | "has-strays" => Some(Effect::Warns),
+        _ => None,
+    }
+}

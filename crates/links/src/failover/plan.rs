@@ -1,0 +1,278 @@
+//! Finds the streams, groups and queues that a failover moves. It changes nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use liftbridge_broker::{LinkError, LinkRefusal, Outputs, PositionKind, Positions, own_streams_of};
+use liftbridge_proto::v1::failover_terms::Kind;
+use liftbridge_proto::v1::{DescribeSourceRequest, FailoverTerms, LinkFact, LinkedStreamStatus, SourceDescription};
+use liftbridge_types::internal_streams::SCHEMAS;
+use liftbridge_types::matches_name;
+use tokio::time::timeout;
+
+pub(crate) use super::checks::{Effect, Problem};
+use crate::controller::choosing::Chooser;
+use crate::Links;
+use crate::facts::Outcome;
+use crate::rules::applications::StreamUsers;
+use crate::rules::roles::OWN_GROUPS_MAX;
+use crate::source::{group_name, label, positions_from_wire, positions_request, queue_label, queue_of};
+use crate::stored::{Link, Stream};
+
+/// A takeover must work while a part of this cluster is down, too.
+const LOCAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most groups that a plan names.
+const LISTED_GROUPS_MAX: usize = 100;
+
+/// What a failover would do, and what speaks against it.
+#[derive(Default)]
+pub(crate) struct Plan {
+    /// The streams that become writable.
+    pub(crate) mirrors: Vec<Stream>,
+    /// The status of all links.
+    pub(crate) rows: Vec<LinkedStreamStatus>,
+    pub(crate) problems: Vec<Problem>,
+    /// The streams that an earlier command has made writable, and those whose switch it has begun.
+    pub(super) writable: Vec<String>,
+    pub(super) switching: BTreeSet<String>,
+    /// What moves besides the named streams.
+    pub(super) facts: Vec<LinkFact>,
+    /// Both are by the name of the mirror.
+    pub(super) source_generations: BTreeMap<String, u64>,
+    moved_queues: BTreeMap<String, BTreeSet<String>>,
+}
+
+/// The streams here that mirror one cluster, or have done so.
+pub(super) struct LinkedStreams {
+    pub(super) cluster_id: String,
+    pub(super) streams: Vec<Stream>,
+    /// The names here, by those in the other cluster.
+    pub(super) local_names: BTreeMap<String, String>,
+}
+
+/// What the source of a switch says.
+pub(super) struct SourceAnswers {
+    pub(super) link: Link,
+    pub(super) description: SourceDescription,
+    groups: Vec<Positions>,
+}
+
+/// A group, a cursor or a queue in one stream, with the names that streams have here.
+struct Reader {
+    label: String,
+    /// The name by which `--groups` chooses it.
+    name: String,
+    kind: PositionKind,
+    stream: String,
+    /// Its outputs, or its streams for dead letters and retries.
+    written: Vec<String>,
+}
+
+impl Reader {
+    fn of(group: &Positions, local_name: impl Fn(&String) -> Option<String>) -> Option<Self> {
+        let mut written = queue_of(group).map(|queue| own_streams_of(&queue)).unwrap_or_default();
+        if let Outputs::Streams(outputs) = &group.outputs {
+            written.extend(outputs.iter().cloned());
+        }
+        Some(Self {
+            label: label(group),
+            name: group_name(group).to_owned(),
+            kind: group.kind,
+            stream: local_name(&group.stream)?,
+            written: written.iter().filter_map(local_name).collect(),
+        })
+    }
+}
+
+impl Plan {
+    pub(super) fn queues_of(&self, mirror: &Stream) -> Vec<String> {
+        self.moved_queues.get(mirror.name()).into_iter().flatten().take(OWN_GROUPS_MAX).cloned().collect()
+    }
+
+    fn add_readers(&mut self, readers: &[Reader], mirrors: &[Stream], terms: &FailoverTerms) {
+        let names = BTreeSet::from_iter(mirrors.iter().map(Stream::name));
+        let mut listed = BTreeSet::new();
+        for Reader { label, name, kind, stream, .. } in readers.iter().filter(|it| names.contains(it.stream.as_str())) {
+            let mut outcome = Outcome::GroupMoves { group: label };
+            if *kind == PositionKind::Queue && !terms.only_named {
+                self.moved_queues.entry(stream.clone()).or_default().insert(name.clone());
+                outcome = Outcome::QueueMoves { queue: name };
+            }
+            if listed.len() < LISTED_GROUPS_MAX && listed.insert(label) {
+                self.facts.push(outcome.to_fact());
+            }
+        }
+    }
+}
+
+impl Links {
+    /// Fails if nothing fits `pattern`, or if the source of a switch does not answer.
+    pub(crate) async fn plan_failover(&self, pattern: &str, terms: &FailoverTerms) -> Result<Plan, LinkError> {
+        let mut all = self.streams_by_cluster();
+        if !terms.link.is_empty() {
+            let link = self.link(&terms.link)?;
+            all.retain(|linked| linked.cluster_id == link.stored.cluster_id);
+        }
+        all.retain(|linked| linked.streams.iter().any(|stream| matches_name(pattern, stream.name())));
+        if all.is_empty() {
+            let that_fits = if pattern.contains('*') { " that fits" } else { "" };
+            let of_link = if terms.link.is_empty() { "" } else { " of that link" };
+            let text = format!("no stream{that_fits} `{pattern:.255}` is a mirror{of_link}");
+            return Err(LinkRefusal::NotAMirror.because(text));
+        }
+        let mut plan = Plan { rows: self.status().await, ..Plan::default() };
+        for linked in &all {
+            self.add_to_plan(&mut plan, linked, pattern, terms).await?;
+        }
+        Ok(plan)
+    }
+
+    fn streams_by_cluster(&self) -> Vec<LinkedStreams> {
+        let mut all = BTreeMap::new();
+        for stream in self.linked_streams() {
+            let Some(other) = stream.counterpart() else { continue };
+            let linked = all.entry(other.cluster_id.clone()).or_insert_with(|| LinkedStreams {
+                cluster_id: other.cluster_id.clone(),
+                streams: Vec::new(),
+                local_names: BTreeMap::new(),
+            });
+            linked.local_names.insert(other.stream.clone(), stream.name().to_owned());
+            linked.streams.push(stream);
+        }
+        all.into_values().collect()
+    }
+
+    async fn add_to_plan(
+        &self,
+        plan: &mut Plan,
+        linked: &LinkedStreams,
+        pattern: &str,
+        terms: &FailoverTerms,
+    ) -> Result<(), LinkError> {
+        let source = match terms.kind {
+            Some(Kind::SwitchWithinMs(_)) => self.ask_for_switch(linked).await?,
+            _ => None,
+        };
+        let readers = self.moving_readers(plan, linked, source.as_ref()).await;
+        let names = linked.streams.iter().map(Stream::name);
+        let mut chosen = BTreeSet::from_iter(names.filter(|name| matches_name(pattern, name)).map(str::to_owned));
+        if !terms.only_named {
+            let added = self.add_needed_streams(&mut chosen, linked, &readers).await;
+            plan.facts.extend(added);
+        }
+
+        let mut mirrors = Vec::new();
+        for stream in linked.streams.iter().filter(|it| chosen.contains(it.name())) {
+            if stream.stored.mirrored.is_some() {
+                mirrors.push(stream.clone());
+            } else {
+                plan.writable.push(stream.name().to_owned());
+            }
+        }
+        plan.add_readers(&readers, &mirrors, terms);
+        for switch in self.switches_from(&linked.cluster_id, &linked.streams).iter().filter(|it| it.is_whole) {
+            plan.switching.extend(switch.undecided_streams().map(|stream| stream.name().to_owned()));
+        }
+        let new = Vec::from_iter(mirrors.iter().filter(|it| source.is_none() || !plan.switching.contains(it.name())));
+        if let Some(source) = source.filter(|_| !new.is_empty()) {
+            plan.check_sources(self, &new, linked, &source, terms);
+            plan.check_unmirrored(linked, &source, pattern, &Chooser::new(self, &source.description));
+        }
+        plan.check_status(&new, terms);
+        plan.mirrors.extend(mirrors);
+        Ok(())
+    }
+
+    /// Even giving a switch up needs an answer of the source, so a switch does not begin without one. `None` if no
+    /// stream mirrors that cluster any more.
+    async fn ask_for_switch(&self, linked: &LinkedStreams) -> Result<Option<SourceAnswers>, LinkError> {
+        let Some(source) = linked.streams.iter().find_map(|it| it.stored.mirrored.as_ref()) else { return Ok(None) };
+        let link = self.link_to_source(source)?;
+        let remote = self.remote(&link);
+        let names = Vec::from_iter(linked.local_names.keys().cloned());
+        let patterns = link.stored.mirrors.iter().map(|it| &it.pattern).chain(&names).cloned().collect();
+        let request = DescribeSourceRequest { patterns, cluster_id: self.broker.cluster_id(), ..Default::default() };
+        let description = remote.describe(request).await?;
+        let groups = remote.ask(|server| server.positions(positions_request(names))).await?.groups;
+        Ok(Some(SourceAnswers {
+            link,
+            description,
+            groups: groups.into_iter().filter_map(positions_from_wire).collect(),
+        }))
+    }
+
+    /// The readers that the link copies. The source may have some that are not copied yet.
+    async fn moving_readers(
+        &self,
+        plan: &mut Plan,
+        linked: &LinkedStreams,
+        source: Option<&SourceAnswers>,
+    ) -> Vec<Reader> {
+        let names = BTreeSet::from_iter(linked.local_names.values().cloned());
+        let found = timeout(LOCAL_TIMEOUT, self.all_positions(&names)).await.ok();
+        if found.as_ref().is_none_or(|found| found.failure.is_some()) {
+            plan.problems.push(Problem::positions_unknown());
+        }
+        let mut readers = self.local_queues(&names);
+        let own = found.iter().flat_map(|found| &found.groups);
+        readers.extend(own.filter_map(|group| Reader::of(group, |name| names.get(name).cloned())));
+        let theirs = source.iter().flat_map(|source| &source.groups);
+        readers.extend(theirs.filter_map(|group| Reader::of(group, |name| linked.local_names.get(name).cloned())));
+
+        let streams = BTreeMap::from_iter(linked.streams.iter().map(|stream| (stream.name(), stream)));
+        let uncopied = plan.uncopied_queues();
+        readers.retain(|reader| {
+            let is_copied =
+                |it: &&Stream| it.copies_group(&reader.name) && !it.stored.own_groups.contains(&reader.label);
+            streams.get(reader.stream.as_str()).is_some_and(is_copied) && !uncopied.contains(&reader.label)
+        });
+        readers
+    }
+
+    /// The metadata knows these even if their positions cannot be read.
+    fn local_queues(&self, streams: &BTreeSet<String>) -> Vec<Reader> {
+        let mut readers = Vec::new();
+        for queue in self.local().state(|state| Vec::from_iter(state.queues().iter().cloned())) {
+            for stream in queue.streams.keys().filter(|name| streams.contains(name.as_str())) {
+                readers.push(Reader {
+                    label: queue_label(queue.name.as_str()),
+                    name: queue.name.to_string(),
+                    kind: PositionKind::Queue,
+                    stream: stream.to_string(),
+                    written: own_streams_of(&queue).into_iter().filter(|name| streams.contains(name)).collect(),
+                });
+            }
+        }
+        readers
+    }
+
+    /// Returns a fact for each mirror that it has added to the `chosen` streams.
+    async fn add_needed_streams(
+        &self,
+        chosen: &mut BTreeSet<String>,
+        linked: &LinkedStreams,
+        readers: &[Reader],
+    ) -> Vec<LinkFact> {
+        let mut users = StreamUsers::default();
+        for reader in readers.iter().filter(|it| it.kind == PositionKind::Queue || !it.written.is_empty()) {
+            users.add(reader.label.clone(), reader.written.iter().chain([&reader.stream]).cloned());
+        }
+        let mirrors = linked.streams.iter().filter(|it| it.stored.mirrored.is_some()).map(Stream::name);
+        let mut left = BTreeSet::from_iter(mirrors.filter(|name| !chosen.contains(*name)));
+        let mut facts = Vec::new();
+        for (stream, group) in users.needed_by(chosen) {
+            if left.remove(stream.as_str()) {
+                facts.push(Outcome::TakenAlong { stream: &stream, group: &group }.to_fact());
+                chosen.insert(stream);
+            }
+        }
+        // All applications share the registry. One without schemas must not take it from the others.
+        if left.remove(SCHEMAS.name)
+            && (left.is_empty() || timeout(LOCAL_TIMEOUT, self.local().uses_schemas(chosen)).await.unwrap_or(true))
+        {
+            facts.push(Outcome::RegistryTakenAlong.to_fact());
+            chosen.insert(SCHEMAS.name.to_owned());
+        }
+        facts
+    }
+}

@@ -1,0 +1,153 @@
+//! `links reset`: deletes mirrors that cannot go on, and copies them anew.
+
+use std::collections::BTreeMap;
+
+use liftbridge_broker::{LinkError, LinkRefusal};
+use liftbridge_metadata_raft::{Command, DeleteStream, LinkCommand, LinkEntry, ReplicaCount};
+use liftbridge_proto::v1::{LinkFact, LinkPattern, SourceDescription, SourceStream, StoredSource, StoredStream};
+use liftbridge_types::internal_streams::SCHEMAS;
+use prost::Message;
+
+use crate::Links;
+use crate::commands::{CommandResult, RunMode, Selection, gather};
+use crate::concurrently::concurrently;
+use crate::controller::{MatchedStream, matching_pattern};
+use crate::facts::Outcome;
+use crate::stored::Stream;
+
+/// A mirror that may be reset, and what it is made of afterwards.
+struct Reset<'a> {
+    stream: &'a Stream,
+    source: &'a StoredSource,
+    link: String,
+    cluster: SourceDescription,
+    theirs: SourceStream,
+    options: LinkPattern,
+}
+
+impl Links {
+    /// Resets the mirrors among these streams. One that fails holds up no others.
+    pub(crate) async fn reset_all(&self, streams: &[Stream], mode: RunMode, selection: Selection) -> CommandResult {
+        let mut mirrors = streams.to_vec();
+        // All streams depend on the registry, so only its exact name resets it.
+        mirrors.retain(|it| {
+            it.stored.mirrored.is_some() && (it.name() != SCHEMAS.name || selection == Selection::ExactName)
+        });
+        let mut resets = concurrently(mirrors.iter().map(|stream| self.check_reset(stream))).await;
+        if mode == RunMode::Apply {
+            self.add_missing_patterns(&mut resets).await?;
+        }
+        gather(&mirrors, concurrently(resets.into_iter().map(|reset| self.reset(reset, mode))).await)
+    }
+
+    async fn check_reset<'a>(&self, stream: &'a Stream) -> Result<Reset<'a>, LinkError> {
+        let source =
+            stream.stored.mirrored.as_ref().ok_or_else(|| LinkRefusal::NotAMirror.because("it is no mirror"))?;
+        if stream.stored.handover.is_some() {
+            return Err(LinkRefusal::ChangingWriter.because("a stream that is changing its writer cannot be deleted"));
+        }
+        if stream.name() == SCHEMAS.name {
+            // Older servers would take the new log for a damaged one.
+            self.local().check_failover_level()?;
+        }
+
+        let link = self.link_to_source(source)?;
+        let cluster = self.describe_source(&link, &source.stream).await?;
+        let Some(theirs) = cluster.streams.iter().find(|it| it.name == source.stream).cloned() else {
+            return Err(LinkRefusal::SourceGone.because("its source is gone, and this may be the last copy"));
+        };
+        // Strays that are not listed yet would be deleted unsaved. With a source that was created again, the logs are
+        // never compared.
+        if theirs.identity == stream.stored.identity {
+            self.check_strays_known(stream)?;
+        }
+        // With this `since`, what the source has removed before now does not count as missed.
+        let options = LinkPattern { since: i64::MAX, ..source.options.clone().unwrap_or_default() };
+        Ok(Reset { stream, source, link: link.name, cluster, theirs, options })
+    }
+
+    /// A former source has no pattern. With one, the controller creates the mirror if this server fails after deleting.
+    async fn add_missing_patterns(&self, resets: &mut [Result<Reset<'_>, LinkError>]) -> Result<(), LinkError> {
+        let before = self.links();
+        let mut links = BTreeMap::from_iter(before.iter().map(|link| (link.name.clone(), link.clone())));
+        for Reset { stream, link, theirs, options, .. } in resets.iter_mut().flatten() {
+            let patterns = &mut links.get_mut(link).ok_or(LinkError::Stale)?.stored.mirrors;
+            if stream.name() != SCHEMAS.name && matching_pattern(patterns, theirs).is_none() {
+                options.pattern.clone_from(&theirs.name);
+                options.rename = if stream.name() == theirs.name { String::new() } else { stream.name().to_owned() };
+                patterns.push(options.clone());
+            }
+        }
+        for link in links.into_values() {
+            if !before.contains(&link) {
+                self.put_link(link).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn reset(&self, checked: Result<Reset<'_>, LinkError>, mode: RunMode) -> CommandResult {
+        let reset = checked?;
+        let name = reset.stream.name();
+        let mut facts = match mode {
+            RunMode::DryRun => return Ok(vec![self.would_reset(&reset)]),
+            RunMode::Apply if name == SCHEMAS.name => self.reset_registry(&reset).await?,
+            RunMode::Apply => self.reset_mirror(&reset).await?,
+        };
+        facts.insert(0, Outcome::Reset { stream: name }.to_fact());
+        Ok(facts)
+    }
+
+    fn would_reset(&self, Reset { stream, link, .. }: &Reset<'_>) -> LinkFact {
+        let name = stream.name();
+        let strays = self.stray_ranges(stream).iter().map(|it| it.end - it.start).sum();
+        let mut fact = Outcome::WouldReset { stream: name, link, strays }.to_fact();
+        if name == SCHEMAS.name {
+            fact.text = format!(
+                "{name}  is replaced by the registry of `{link}`. {strays} strays are published first. Any other \
+                 schema that the source lacks is lost, and its messages cannot be decoded any more"
+            );
+        }
+        fact
+    }
+
+    /// Returns what has become of its strays.
+    async fn reset_mirror(&self, Reset { stream, cluster, theirs, options, .. }: &Reset<'_>) -> CommandResult {
+        let name = stream.name();
+        let facts = self.save_strays(stream).await?;
+        // Saving takes time. A stream that was promoted meanwhile may have messages that no other cluster has.
+        if self.stream(name).is_none_or(|now| now.stored.mirrored.is_none() || now.stored.handover.is_some()) {
+            return Err(LinkRefusal::ChangingWriter.because("it has begun to change its writer"));
+        }
+
+        self.local().commit(Command::DeleteStream(DeleteStream { name: stream.agreed.name.clone() })).await?;
+        // It is no failure if the controller has created the mirror first.
+        if let Err(error) = self.create_mirror(name, MatchedStream { cluster, stream: theirs, options }).await
+            && self.stream(name).is_none()
+        {
+            return Err(error.followed_by("The mirror is deleted, and the link copies it anew once that is mended"));
+        }
+        // Otherwise a queue that has moved to the source would run its jobs here too.
+        self.update_stream(name, |stored| stored.stopped_queues.clone_from(&stream.stored.stopped_queues)).await?;
+        Ok(facts)
+    }
+
+    /// Returns what has become of its strays.
+    async fn reset_registry(&self, Reset { stream: old, source, theirs, .. }: &Reset<'_>) -> CommandResult {
+        let facts =
+            if self.stray_ranges(old).is_empty() { Vec::new() } else { self.publish_stray_schemas(old).await? };
+
+        let identity = theirs.identity;
+        let mirrored = Some(StoredSource { identity, old_partitions: theirs.partitions, ..(*source).clone() });
+        let stored = StoredStream { identity, generation: theirs.generation, mirrored, ..StoredStream::default() };
+        let mut stream = old.agreed.definition();
+        stream.at = self.local().now();
+        // This kind of count marks a new stream as the servers' own.
+        stream.replicas = ReplicaCount::UpTo(old.agreed.replica_count.max(1));
+        self.set_mirror(&mut stream.overrides, &stored);
+        // It takes one command. Between two, any request would create a writable registry, which gives out used ids.
+        let entry = LinkEntry { version: old.version, value: stored.encode_to_vec().into() };
+        self.local().commit(LinkCommand::Replace { stream, entry }).await?;
+        Ok(facts)
+    }
+}

@@ -1,0 +1,143 @@
+//! `links check` says whether a failover would work, and its advice mends what is missing.
+
+use std::collections::BTreeSet;
+
+use liftbridge_client::LinkReadiness;
+use liftbridge_tests::admin::admin;
+use serde_json::Value;
+
+use super::{Site, mirrored, until};
+
+/// Waits until the facts of the only link are of these kinds, and returns that link.
+async fn until_kinds(site: &Site, kinds: &[&str]) -> Value {
+    let check = async || {
+        let ran = admin(&site.server, &["links", "check", "--format", "json"]).await;
+        let answer: Value = serde_json::from_str(&ran.stdout).unwrap();
+        assert_eq!(ran.code, i32::from(answer["ready"] != true), "{ran:?}");
+        answer["links"][0].clone()
+    };
+    let has_kinds = |link: &Value| {
+        let found = link["facts"].as_array().unwrap().iter().map(|fact| fact["kind"].as_str().unwrap());
+        BTreeSet::from_iter(found) == kinds.iter().copied().collect()
+    };
+    until(check, has_kinds).await
+}
+
+/// Runs the command with which the text of each fact of this kind ends.
+async fn follow_advice(site: &Site, link: &Value, kind: &str) {
+    for fact in link["facts"].as_array().unwrap().iter().filter(|fact| fact["kind"] == kind) {
+        site.run(fact["text"].as_str().unwrap().rsplit('`').nth(1).unwrap()).await;
+    }
+}
+
+#[tokio::test]
+async fn without_a_link_back_only_a_takeover_is_ready() {
+    let (eu, us) = mirrored("").await;
+    let link = until_kinds(&us, &["no-link"]).await;
+    assert_eq!(link["switch"], "not-ready");
+    assert_eq!(link["takeover"], "ready");
+    let shown = |page: &String| {
+        page.contains("liftbridge_link_failover_ready{link=\"eu\",kind=\"switch\"} 0")
+            && page.contains("liftbridge_link_failover_ready{link=\"eu\",kind=\"takeover\"} 1")
+    };
+    until(async || us.server.http_get("/metrics").await.1, shown).await;
+
+    eu.link("us", &us).await;
+    assert_eq!(us.run("links check eu").await.trim(), "eu  switch: ready  takeover: ready");
+    us.assert_refuses("links check asia", "there is no link").await;
+    eu.assert_refuses("links check", "nothing to fail over").await;
+    eu.publish("orders", "still-the-source").await;
+
+    eu.proxy.cut(true);
+    let check = us.client.links().check(None, None).await.unwrap();
+    assert!(!check.is_ready);
+    assert_eq!(check.links[0].switch, LinkReadiness::NotReady);
+    assert_ne!(check.links[0].takeover, LinkReadiness::Ready);
+}
+
+#[tokio::test]
+async fn the_advice_mends_rules_roles_users_quotas_and_schemas() {
+    let (eu, us) = mirrored("").await;
+    eu.link("us", &us).await;
+    let password = eu.directory.path().join("password");
+    std::fs::write(&password, "a-long-password").unwrap();
+    let schema = eu.directory.path().join("order.avsc");
+    std::fs::write(&schema, r#""string""#).unwrap();
+    let add_user = format!("users add ada --new-password-file {}", password.display());
+    for line in [
+        add_user.as_str(),
+        "acl add role:shop --allow write --stream ord*",
+        "roles add shop ada",
+        "quotas set user ada --client till --produce 1MB",
+        "quotas set default --connections 500",
+        &format!("schemas put orders-value {}", schema.display()),
+    ] {
+        eu.run(line).await;
+    }
+
+    let kinds = ["user-missing", "registry-not-mirrored", "quota-missing", "role-member-missing", "rule-missing"];
+    let link = until_kinds(&us, &kinds).await;
+    assert_eq!(link["takeover"], "not-ready");
+    assert!(us.run("links rules eu").await.contains("users export --verifiers"));
+    us.run(&add_user).await;
+    for kind in &kinds[1..] {
+        follow_advice(&us, &link, kind).await;
+    }
+    assert_eq!(until_kinds(&us, &[]).await["switch"], "ready");
+
+    us.run("acl add ada --deny Publish --stream *").await;
+    until_kinds(&us, &["rule-denies"]).await;
+}
+
+#[tokio::test]
+async fn rules_cover_transactional_ids_dead_letters_subjects_and_the_quotas_of_users() {
+    let (eu, us) = mirrored("").await;
+    let schema = eu.directory.path().join("order.avsc");
+    std::fs::write(&schema, r#""string""#).unwrap();
+    for line in [
+        "queues create billing --streams orders",
+        "acl add ada --allow read --stream *",
+        "acl add ada --allow all --group __kafka-acl/5/4/copier",
+        "quotas set user ada --fetch 1MB",
+        "quotas set default --connections 500",
+        &format!("schemas put shop.Order {}", schema.display()),
+        &format!("schemas put payroll-value {}", schema.display()),
+    ] {
+        eu.run(line).await;
+    }
+    us.run("links mirror eu __schemas").await;
+    us.until_output("schemas list", "payroll-value").await;
+    assert!(us.run("links rules eu --apply").await.contains("quotas set default --connections 500"));
+
+    let rules = us.run("acl list").await;
+    for name in ["orders", "billing.dead", "shop.Order", "__kafka-acl/5/4/copier"] {
+        assert!(rules.contains(name), "{name}: {rules}");
+    }
+    assert!(!rules.contains("payroll"), "{rules}");
+    let quotas = us.run("quotas list").await;
+    assert!(quotas.contains("ada") && !quotas.contains("default"), "{quotas}");
+}
+
+#[tokio::test]
+async fn a_dead_letter_stream_whose_name_is_taken_is_missing_and_brings_no_rights() {
+    let (eu, us) = mirrored("").await;
+    us.run("streams create billing.dead").await;
+    eu.run("queues create billing --streams orders").await;
+    eu.run("acl add ada --allow read --stream *").await;
+    assert!(!us.run("links rules eu").await.contains("billing.dead"));
+    let link = us.client.links().check(Some("eu"), None).await.unwrap().links.remove(0);
+    let finding = link.findings.iter().find(|finding| finding.fact.kind == "dead-letters-not-mirrored").unwrap();
+    assert_eq!(finding.takeover, LinkReadiness::NotReady);
+}
+
+#[tokio::test]
+async fn a_mirror_that_is_further_behind_than_allowed_is_not_ready() {
+    let (eu, us) = mirrored("").await;
+    eu.link("us", &us).await;
+    us.run(&format!("links add eu --servers {} --rate 10KB", eu.proxy.address)).await;
+    for _ in 0..40 {
+        eu.publish("orders", &"x".repeat(20_000)).await;
+    }
+    us.until_output("links check --max-lag 100ms", "behind, and 100ms is allowed").await;
+    us.run("links check --max-lag 1h").await;
+}

@@ -7,6 +7,7 @@ use liftbridge_broker::LinkError;
 use liftbridge_gate::{ChangeLinks, Need};
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::links_server::Links;
+use liftbridge_types::internal_streams::SCHEMAS;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -86,9 +87,11 @@ impl ApiService {
     /// right with which it has demoted the stream, too.
     async fn on_return_strays(&self, call: Call<v1::ReturnStraysRequest>) -> Result<v1::ChangeLinkResponse, Status> {
         let (caller, request) = call.into_parts();
-        for action in [Action::Publish, Action::AlterStream] {
-            ask(&caller, Need::on(action, &request.stream))?;
+        // No client may publish to the registry's stream. Each stray schema needs the right for its subject instead.
+        if request.stream != SCHEMAS.name || request.schemas.is_empty() {
+            ask(&caller, Need::on(Action::Publish, &request.stream))?;
         }
+        ask(&caller, Need::on(Action::AlterStream, &request.stream))?;
         answer(self.links.return_strays(&caller, request).await).map(|()| v1::ChangeLinkResponse::default())
     }
 

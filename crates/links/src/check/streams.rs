@@ -115,8 +115,8 @@ fn finding_of_row(row: &LinkedStreamStatus, lag_max: Duration) -> Option<Finding
 
 fn finding_of_problem(Problem { fact, effect }: Problem) -> Option<Finding> {
     let verdict = match (fact.kind.as_str(), effect) {
-        // The rows have told that.
-        ("not-copying", _) => return None,
+        // Other parts of the check have told that.
+        ("not-copying" | "groups-hidden", _) => return None,
         ("positions-unknown", _) => Verdict::UNKNOWN,
         ("far-behind", _) => Verdict::NO_SWITCH,
         // Members keep a position from being copied. And what a switch refuses to leave behind, a takeover does leave.

@@ -129,7 +129,7 @@ impl Report {
         lines.extend(users.iter().map(|name| printable(&format!("`{name}` has no password here"))));
         if !users.is_empty() {
             let advice =
-                "Run `users export --verifiers` in the source, and give their lines to `users add --verifiers -`.";
+                "Give only these users' lines of the source's `users export --verifiers` to `users add --verifiers -`.";
             lines.push(advice.to_owned());
         }
         lines.join("\n")

@@ -119,6 +119,8 @@ fn finding_of_problem(Problem { fact, effect }: Problem) -> Option<Finding> {
         ("not-copying" | "groups-hidden", _) => return None,
         ("positions-unknown", _) => Verdict::UNKNOWN,
         ("far-behind", _) => Verdict::NO_SWITCH,
+        // After a switch, those letters can still be read in the former source. With a lost source they are gone.
+        ("dead-letters-not-mirrored", Effect::Warns) => Verdict::NO_TAKEOVER,
         // Members keep a position from being copied. And what a switch refuses to leave behind, a takeover does leave.
         ("group-has-members", _) | (_, Effect::NeedsForce | Effect::Refuses(LinkRefusal::SourceGone)) => {
             Verdict::NOT_READY

@@ -146,7 +146,10 @@ def take_over_and_go_back(shop, front, eu, us):
     eu.come_back()
     looking, returning_strays, switching_back = steps_under("The way back")
     wait_until_copying(eu)
-    runbook.follow(looking + returning_strays + switching_back)
+    runbook.follow(looking + returning_strays)
+    # The runbook leaves this decision to the operator. The jobs make these results again.
+    eu.admin("links", "strays", "orders.results", "--discard", "--yes")
+    runbook.follow(switching_back)
     move_the_clients(shop, front, eu)
     shop.pause()
     log = orders_in(eu)
@@ -185,3 +188,4 @@ def test_running_clients_pass_ten_switches_a_takeover_and_the_way_back(new_serve
     take_over_and_go_back(shop, front, eu, us)
     check_the_copy(eu, us)
     record_property("orders in the drill", len(shop.sent()))
+    record_property("jobs whose ack franz-go has dropped", sum(it.dropped_acks for it in shop.clients("queue")))

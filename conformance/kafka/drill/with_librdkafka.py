@@ -62,7 +62,7 @@ def show(role: str, messages: list[Message]) -> None:
 
 def positions_behind(messages: list[Message]) -> list[TopicPartition]:
     last = {it.partition(): it for it in messages}.values()
-    return [TopicPartition("orders", it.partition(), it.offset() + 1, leader_epoch=it.leader_epoch()) for it in last]
+    return [TopicPartition("orders", it.partition(), it.offset() + 1) for it in last]
 
 
 def produce(role: str) -> None:

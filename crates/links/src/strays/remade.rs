@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use liftbridge_broker::{LinkError, Outputs, own_streams_of};
 
 use crate::Links;
+use crate::source::group_name;
 
 impl Links {
     /// Their names, each with the reason. Only a job whose input is linked can run in the other cluster.
@@ -29,7 +30,7 @@ impl Links {
             };
             for output in outputs {
                 remade.entry(output.clone()).or_insert_with(|| {
-                    format!("the transactional job `{}` makes its results again from `{}`", job.name, job.stream)
+                    format!("the transactional job `{}` makes its results again from `{}`", group_name(job), job.stream)
                 });
             }
         }

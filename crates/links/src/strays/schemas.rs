@@ -20,6 +20,9 @@ use crate::stored::Stream;
 const VERSIONS_AT_ONCE_MAX: usize = 32;
 const REQUEST_BYTES_MAX: usize = 256 * 1024;
 
+/// A source that knows no stray schemas takes them for messages. No rule can grant the right that it asks for.
+const OLD_SOURCE_REFUSAL: &str = "not authorized to call Publish on resource __schemas";
+
 impl Links {
     /// Publishes the registry's strays before those of these streams, whose messages may name them.
     pub(super) async fn publish_schemas_for(&self, streams: &[&Stream], selection: Selection) -> CommandResult {
@@ -106,7 +109,7 @@ impl Links {
             let request = ReturnStraysRequest { stream: SCHEMAS.name.to_owned(), schemas, ..Default::default() };
             match remote.ask(|it| it.return_strays(request)).await.map_err(LinkError::from) {
                 Ok(_) => {}
-                Err(LinkError::Refused(LinkRefusal::NotWritable, _)) => {
+                Err(LinkError::Refused(_, text)) if text.contains(OLD_SOURCE_REFUSAL) => {
                     return Err(
                         LinkRefusal::FeatureLevel.because("the source is too old for stray schemas: upgrade it")
                     );

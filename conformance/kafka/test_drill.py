@@ -188,4 +188,5 @@ def test_running_clients_pass_ten_switches_a_takeover_and_the_way_back(new_serve
     take_over_and_go_back(shop, front, eu, us)
     check_the_copy(eu, us)
     record_property("orders in the drill", len(shop.sent()))
-    record_property("jobs whose ack franz-go has dropped", sum(it.dropped_acks for it in shop.clients("queue")))
+    repeated = sum(it.dropped_acks for it in shop.clients("queue"))
+    assert repeated == 0, f"{repeated} jobs ran twice, because franz-go dropped their acks when it joined again"

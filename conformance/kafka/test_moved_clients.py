@@ -145,6 +145,24 @@ def test_a_consumer_that_is_ahead_of_a_mirror_waits_for_it(pair, cleanup):
     expect(reader, [b"next"])
 
 
+def test_a_consumer_of_a_mirror_that_begins_anew_is_out_of_range(pair, cleanup):
+    produce(pair.eu, "orders", numbered(range(10)))
+    reader = cleanup.enter_context(closing(consumer(pair.us)))
+    reader.assign([TopicPartition("orders", 0, 0)])
+    expect(reader, numbered(range(10)))
+    pair.eu.admin("streams", "delete", "orders", "--yes")
+    pair.eu.admin("streams", "create", "orders")
+    produce(pair.eu, "orders", [b"first"])
+    wait_for_state(pair.us, "recreated")
+    pair.us.admin("links", "reset", "orders", "--yes")
+    assert reader.poll(20).value() == b"first"
+
+
+@pytest.mark.full
+def test_an_offset_that_the_source_lacks_too_is_out_of_range_in_the_end(pair, cleanup):
+    assert strict_reader(cleanup, pair.us, 1000).poll(DEADLINE).error().name() == "_AUTO_OFFSET_RESET"
+
+
 @pytest.mark.parametrize("moves", ["before the takeover", "before new messages", "last"])
 def test_a_consumer_that_has_read_strays_skips_nothing_after_a_takeover(pair, cleanup, moves):
     reader = strict_reader(cleanup, pair)

@@ -17,10 +17,11 @@ def test_consumers_of_three_libraries_find_their_leaders_there_and_back(new_serv
     us = Site(cleanup, "us", new_server, front, tmp_path)
     for site in [eu, us]:
         site.found()
-        let_the_link_in(site)
+    let_the_link_in(eu, us)
+    let_the_link_in(us, eu)
     install_the_application(eu)
-    shop = Shop(cleanup, tmp_path, front)
     front.lead_to(eu)
+    shop = Shop(cleanup, tmp_path, front)
     shop.invoices.exchange_one()
     shop.wait_for_progress()
     prepare(eu, us)

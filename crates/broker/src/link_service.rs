@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use liftbridge_metadata_raft::CataloguedStream;
-use liftbridge_types::{LinkedStream, PartitionId, StreamSettings};
+use liftbridge_types::{LinkedStream, Offset, PartitionId, StreamId, StreamSettings};
 
 use crate::kafka::MirroredStream;
 
@@ -34,6 +34,12 @@ pub trait LinkService: Send + Sync {
 
     /// The streams that are mirrors, or have been.
     fn mirrored_streams(&self) -> Vec<MirroredStream>;
+
+    /// The high watermark in the source of a mirror that is led here. `None` unless it is in contact and has caught up.
+    fn source_end(&self, stream: StreamId, partition: PartitionId) -> Option<Offset>;
+
+    /// Whether a link leads to this cluster.
+    fn has_link_to(&self, cluster_id: &str) -> bool;
 
     /// Whether a failover has moved this queue to another cluster, so that it must not deliver from the stream here.
     fn has_queue_moved(&self, stream: &str, queue: &str) -> bool;

@@ -115,6 +115,8 @@ pub enum LinkChange {
     DiscardStrays,
     /// Begins a switch or a takeover with options.
     Failover(Failover),
+    /// Lets the queues that a failover has moved away deliver from these mirrors again.
+    ResumeQueues,
 }
 
 /// A switch or a takeover with its options.
@@ -316,6 +318,7 @@ fn change_to_wire(change: LinkChange) -> Change {
         LinkChange::Failover(failover) => {
             failover.without_options().map_or_else(|| Change::Failover(failover.to_wire()), change_to_wire)
         }
+        LinkChange::ResumeQueues => Change::ResumeQueues(true),
         LinkChange::Rejoin => Change::Rejoin(true),
         LinkChange::Accept => Change::Accept(true),
         LinkChange::Reset => Change::Reset(true),

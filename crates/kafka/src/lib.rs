@@ -9,7 +9,7 @@
 //! | `coordinator` | the way to the groups, which the broker keeps |
 //! | `share_groups` | the members and the sessions of share groups, which are only in memory |
 //! | `topic_configs`, `group_configs` | between Kafka's configs and the settings of streams and queues |
-//! | `topic_ids`, `epochs`, `gaps` | what makes a mirror and its source one topic for a client that moves |
+//! | `topic_ids`, `epochs`, `gaps`, `ahead` | what makes a mirror and its source one topic for a client that moves |
 //! | `name_pattern` | patterns of topics and of transactional ids, in the dialect of RE2 |
 //! | `failure` | the error code for each error of the broker and the gate |
 //!
@@ -29,6 +29,7 @@
 //! - A consumer gets a producer's records byte for byte, unless compaction has removed some of them.
 //! - Only a leader that is certain of its log answers "out of range".
 
+mod ahead;
 mod calls;
 mod config;
 mod connection;

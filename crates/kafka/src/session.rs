@@ -15,6 +15,7 @@ use liftbridge_kafka_codec::{ErrorCode, Uuid};
 use parking_lot::Mutex;
 use tracing::warn;
 
+use crate::ahead::FetchesAhead;
 use crate::calls::{FetchSession, LatestMoves, Sequences};
 use crate::context::Context;
 use crate::epochs::{HIGHEST_EPOCH, fixed_epoch_for};
@@ -65,6 +66,7 @@ pub(crate) struct Client {
     pub(crate) sequences: Sequences,
     pub(crate) latest_moves: Mutex<LatestMoves>,
     pub(crate) fetch_session: FetchSession,
+    pub(crate) fetches_ahead: FetchesAhead,
     /// When a fetch was last answered with a follower to read from.
     pub(crate) sent_away_at: Option<tokio::time::Instant>,
     /// Tells it from other clients in the cache of the archive, and among share sessions.
@@ -173,6 +175,7 @@ impl Session {
             sequences: Sequences::default(),
             latest_moves: Mutex::default(),
             sent_away_at: None,
+            fetches_ahead: FetchesAhead::new(&self.context.broker),
             fixed_epoch: self.fixed_epoch,
             fetch_session: FetchSession::new(&self.context.fetch_sessions),
             caller,

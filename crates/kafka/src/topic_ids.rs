@@ -95,13 +95,13 @@ impl TopicIds {
         if known.version >= version {
             return known;
         }
+        let Some(streams) = self.broker.kafka().mirrored_streams() else { return known };
+        let local = LazyCell::new(|| self.local_streams());
+        let is_of_local_stream = |id| self.own.stream(id).is_some_and(|stream| local.contains(&stream));
+        let made = Arc::new(MirroredTopics::new(version, streams, is_of_local_stream));
         let mut known = self.mirrored.write();
-        if known.version < version
-            && let Some(streams) = self.broker.kafka().mirrored_streams()
-        {
-            let local = LazyCell::new(|| self.local_streams());
-            let is_of_local_stream = |id| self.own.stream(id).is_some_and(|stream| local.contains(&stream));
-            *known = Arc::new(MirroredTopics::new(version, streams, is_of_local_stream));
+        if known.version < version {
+            *known = made;
         }
         Arc::clone(&known)
     }

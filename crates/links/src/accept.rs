@@ -15,14 +15,12 @@ impl Links {
         if facts.is_empty() && selection == Selection::ExactName {
             facts = self.accept_demoted_competing_source(stream).await?;
         }
-        if facts.is_empty() && selection == Selection::ExactName {
-            facts = self.resume_queues(stream).await?;
-        }
+
         Ok(facts)
     }
 
     /// Lets the queues that a failover has moved away deliver from this mirror again.
-    async fn resume_queues(&self, stream: &Stream) -> CommandResult {
+    pub(crate) async fn resume_queues(&self, stream: &Stream) -> CommandResult {
         self.update_stream(stream.name(), |stored| stored.stopped_queues.clear()).await?;
         let resumed =
             stream.stored.stopped_queues.iter().map(|queue| Outcome::QueueResumed { stream: stream.name(), queue });

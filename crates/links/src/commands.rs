@@ -101,6 +101,9 @@ impl Links {
             Change::Strays(false) => self.strays_of_all(&streams, StrayAction::List, selection).await?,
             Change::Strays(true) => self.strays_of_all(&streams, StrayAction::Publish, selection).await?,
             Change::DiscardStrays(_) => self.strays_of_all(&streams, StrayAction::Discard, selection).await?,
+            Change::ResumeQueues(_) => {
+                gather(&streams, concurrently(streams.iter().map(|it| self.resume_queues(it))).await)?
+            }
             Change::Rejoin(_) => self.rejoin_all(&streams).await?,
             Change::Accept(_) => {
                 gather(&streams, concurrently(streams.iter().map(|it| self.accept(it, selection))).await)?
@@ -124,6 +127,9 @@ impl Links {
             Change::Strays(_) | Change::DiscardStrays(_) => Ok(response(vec![Outcome::NoStrays.to_fact()], Vec::new())),
             Change::Accept(_) => {
                 Err(LinkRefusal::NothingToAccept.because(format_args!("{subject} waits for `links accept`")))
+            }
+            Change::ResumeQueues(_) => {
+                Err(LinkRefusal::NothingToAccept.because(format_args!("{subject} has a queue that has moved")))
             }
             Change::Rejoin(_) => Err(LinkRefusal::NotTakenOver.because(format_args!(
                 "{subject} was taken over later by a linked cluster. `links mirror` moves a mirror to any copy"

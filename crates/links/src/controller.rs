@@ -111,7 +111,7 @@ impl LinkController {
             self.publish_status(entries);
             // An operator's command is carried out at once.
             let _ = tokio::time::timeout(pause, self.links.local().version_after(version)).await;
-            tokio::time::sleep(SWITCH_INTERVAL).await;
+            tokio::time::sleep(self.links.pause_between_passes().max(SWITCH_INTERVAL)).await;
         }
     }
 

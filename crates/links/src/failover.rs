@@ -101,6 +101,10 @@ impl Links {
         }
         let now = self.local().now();
         let deadline = now.plus(timeout.min(SWITCH_TIME_MAX)).as_nanos();
+        let begun = Vec::from_iter(plan.mirrors.iter().filter(|it| plan.switching.contains(it.name())));
+        for outcome in concurrently(begun.iter().map(|stream| self.hasten_switch(stream, terms, deadline))).await {
+            outcome?;
+        }
         let mut beginnings = Vec::new();
         for streams in by_cluster.into_values() {
             let switch = StoredSwitch {
@@ -112,6 +116,19 @@ impl Links {
         }
         check_all_begun(concurrently(beginnings).await, "no stream of their link switches without them")?;
         Ok(plan.mirrors.iter().map(|it| Outcome::SwitchBegun { stream: it.name() }.to_fact()).collect())
+    }
+
+    /// A repeated command can force a switch that waits, or have it given up sooner.
+    async fn hasten_switch(&self, stream: &Stream, terms: &FailoverTerms, deadline: i64) -> Result<(), LinkError> {
+        self.update_stream(stream.name(), |stored| {
+            if let Some(Handover::SwitchesUntil(known)) = &mut stored.handover {
+                *known = deadline.min(*known);
+                if let Some(switch) = &mut stored.switch {
+                    switch.is_forced |= terms.is_forced;
+                }
+            }
+        })
+        .await
     }
 
     async fn begin_switch(

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use liftbridge_broker::{LinkError, LinkRefusal};
 use liftbridge_metadata_raft::{Command, DeleteStream, LinkCommand, LinkEntry, ReplicaCount};
-use liftbridge_proto::v1::{LinkFact, LinkPattern, SourceDescription, SourceStream, StoredSource, StoredStream};
+use liftbridge_proto::v1::{
+    DescribeSourceRequest, LinkFact, LinkPattern, SourceDescription, SourceStream, StoredSource, StoredStream,
+};
 use liftbridge_types::internal_streams::SCHEMAS;
 use prost::Message;
 
@@ -12,7 +14,7 @@ use crate::Links;
 use crate::commands::{CommandResult, RunMode, Selection, gather};
 use crate::concurrently::concurrently;
 use crate::controller::{MatchedStream, matching_pattern};
-use crate::facts::Outcome;
+use crate::facts::{Outcome, fact};
 use crate::stored::Stream;
 
 /// A mirror that may be reset, and what it is made of afterwards.
@@ -52,7 +54,9 @@ impl Links {
         }
 
         let link = self.link_to_source(source)?;
-        let cluster = self.describe_source(&link, &source.stream).await?;
+        let request =
+            DescribeSourceRequest { patterns: vec![source.stream.clone()], with_ends: true, ..Default::default() };
+        let cluster = self.remote(&link).describe(request).await?;
         let Some(theirs) = cluster.streams.iter().find(|it| it.name == source.stream).cloned() else {
             return Err(LinkRefusal::SourceGone.because("its source is gone, and this may be the last copy"));
         };
@@ -90,12 +94,33 @@ impl Links {
         let reset = checked?;
         let name = reset.stream.name();
         let mut facts = match mode {
-            RunMode::DryRun => return Ok(vec![self.would_reset(&reset)]),
+            RunMode::DryRun => {
+                let warning = self.history_at_stake(&reset).await;
+                return Ok([self.would_reset(&reset)].into_iter().chain(warning).collect());
+            }
             RunMode::Apply if name == SCHEMAS.name => self.reset_registry(&reset).await?,
             RunMode::Apply => self.reset_mirror(&reset).await?,
         };
         facts.insert(0, Outcome::Reset { stream: name }.to_fact());
         Ok(facts)
+    }
+
+    /// A source that began as a mirror with `--start`, or with a shorter retention, lacks the oldest messages here.
+    async fn history_at_stake(&self, Reset { stream, theirs, .. }: &Reset<'_>) -> Option<LinkFact> {
+        let logs = self.local().committed(stream.partition_keys().collect()).await;
+        let mut count = 0;
+        for ((_, partition), log) in logs {
+            let Some(ends) = theirs.ends.get(&partition.get()) else { continue };
+            count += ends.start.min(log.message_end.get()).saturating_sub(log.start.get());
+        }
+        let name = stream.name();
+        let text =
+            format!("{name}  up to {count} messages from before the source's start would be lost: back it up first");
+        (count > 0).then(|| LinkFact {
+            stream: name.to_owned(),
+            count: Some(count),
+            ..fact("would-lose-history", text)
+        })
     }
 
     fn would_reset(&self, Reset { stream, link, .. }: &Reset<'_>) -> LinkFact {

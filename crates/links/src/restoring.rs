@@ -19,8 +19,17 @@ impl Links {
         let mut partitions = BTreeMap::new();
         for (id, partition) in &linked.partitions {
             // With other times, the mirrors of the original would take the gaps for those of another takeover.
-            let StoredPartition { gap_times, .. } = value_of(&partition.entry);
-            partitions.insert(*id, StoredPartition { gap_times, ..StoredPartition::default() });
+            let StoredPartition { gap_times, mut strays, .. } = value_of(&partition.entry);
+            // No mirror gets the strays, so they stay listed until an operator decides about them.
+            let end = stream.pointers.get(id.get() as usize).map_or(0, |pointer| pointer.end.get());
+            for range in &mut strays {
+                range.end = range.end.min(end);
+            }
+            strays.retain(|range| {
+                partition.gaps.iter().any(|gap| gap.start.get() <= range.start && range.end <= gap.end.get())
+            });
+            strays.retain(|range| range.start < range.end);
+            partitions.insert(*id, StoredPartition { gap_times, strays, ..StoredPartition::default() });
         }
         if self.knows_origins() {
             let mut stored = stored_stream(Some(linked), stream.definition.at);

@@ -13,7 +13,7 @@ use liftbridge_metadata_raft::CataloguedStream;
 use liftbridge_proto::v1::stored_stream::Handover;
 use liftbridge_proto::v1::{LinkAnswer, LinkFact, LinkQuestion, LinkedStreamStatus, StoredSource};
 use liftbridge_types::internal_streams::SCHEMAS;
-use liftbridge_types::{LinkedStream, PartitionId, StreamSettings};
+use liftbridge_types::{LinkedStream, Offset, PartitionId, StreamId, StreamSettings};
 use prost::Message;
 
 use crate::Links;
@@ -364,8 +364,16 @@ impl LinkService for Links {
         self.stream(SCHEMAS.name).is_some_and(|stream| stream.stored.skips_ids)
     }
 
+    fn source_end(&self, stream: StreamId, partition: PartitionId) -> Option<Offset> {
+        self.local_status.lock().source_end(stream, partition.get())
+    }
+
     fn mirrored_streams(&self) -> Vec<MirroredStream> {
         self.linked_streams().into_iter().filter_map(Stream::into_mirrored).collect()
+    }
+
+    fn has_link_to(&self, cluster_id: &str) -> bool {
+        self.link_to(cluster_id).is_some()
     }
 
     fn has_queue_moved(&self, stream: &str, queue: &str) -> bool {

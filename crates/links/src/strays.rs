@@ -108,7 +108,10 @@ impl Links {
         action: StrayAction,
         selection: Selection,
     ) -> CommandResult {
-        let mut streams = Vec::from_iter(streams.iter().filter(|it| it.version > 0 || self.saved_for(it).is_some()));
+        // A restored stream can have strays without being linked.
+        let may_have_strays =
+            |it: &Stream| it.version > 0 || !self.stray_ranges(it).is_empty() || self.saved_for(it).is_some();
+        let mut streams = Vec::from_iter(streams.iter().filter(|it| may_have_strays(it)));
         let mut facts = Vec::new();
         let mut remade = BTreeMap::new();
         match action {

@@ -20,6 +20,8 @@ use crate::stored::{Link, Stream};
 
 /// A burst of changes is looked at once.
 const RECONCILE_DEBOUNCE: Duration = Duration::from_millis(20);
+const PAUSE_FOR_EACH_STREAM: Duration = Duration::from_micros(500);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// A server can stop being the controller without a change of the metadata.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -74,8 +76,15 @@ impl Links {
             if timeout(RECONCILE_INTERVAL, self.local().version_after(version)).await == Ok(None) {
                 return;
             }
-            sleep(RECONCILE_DEBOUNCE).await;
+            sleep(self.pause_between_passes().max(RECONCILE_DEBOUNCE)).await;
         }
+    }
+
+    /// Each pass looks at all linked streams. In a failover of many, passes without a pause would take the processor
+    /// from the very changes that they wait for.
+    pub(crate) fn pause_between_passes(&self) -> Duration {
+        let count = self.local().state(|state| state.links().streams.len());
+        PAUSE_FOR_EACH_STREAM.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX)).min(PAUSE_MAX)
     }
 
     /// Returns one link controller for each of `links`. The other running ones end, and their status is forgotten.

@@ -18065,7 +18065,7 @@ pub struct ChangeLinkRequest {
     pub is_trial: bool,
     #[prost(
         oneof = "change_link_request::Change",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 13, 15, 16"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 13, 15, 16, 17"
     )]
     pub change: ::core::option::Option<change_link_request::Change>,
 }
@@ -18106,6 +18106,9 @@ pub mod change_link_request {
         ExtendedMirror(super::LinkPattern),
         #[prost(message, tag = "16")]
         ExtendedMerge(super::LinkPattern),
+        /// Lets the queues that a failover has moved away deliver here again.
+        #[prost(bool, tag = "17")]
+        ResumeQueues(bool),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -18149,7 +18152,7 @@ pub struct ChangeLinkResponse {
     #[prost(message, repeated, tag = "3")]
     pub facts: ::prost::alloc::vec::Vec<LinkFact>,
 }
-/// One thing that a command has done, or that the status reports. docs/federation.md lists the kinds and their fields.
+/// One thing that a command has done, or that the status reports. docs/links.md lists the kinds and their fields.
 /// A field that does not apply is empty or absent.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LinkFact {
@@ -18754,7 +18757,8 @@ pub struct GroupPositions {
     /// Only for a queue, by partition. A partition without one begins anew at its offset.
     #[prost(map = "uint32, message", tag = "12")]
     pub states: ::std::collections::HashMap<u32, CopiedQueueState>,
-    /// The streams that the transactions have written to in which it has committed positions.
+    /// The streams that the transactions have written to in which it has committed positions. An empty name stands for
+    /// those that the caller may not see.
     #[prost(string, repeated, tag = "13")]
     pub outputs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Set if those are too many to list.

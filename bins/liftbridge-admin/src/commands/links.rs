@@ -74,7 +74,7 @@ pub(crate) enum LinksCommand {
     Switch {
         #[command(flatten)]
         scope: failover::Scope,
-        /// Switch although a stream or a position stays behind. No message of the switched streams is lost.
+        /// Switch although a position, or a stream without a mirror, stays behind.
         #[arg(long)]
         force: bool,
         /// Give up after this time, and open the source again.
@@ -97,7 +97,14 @@ pub(crate) enum LinksCommand {
     Rejoin(Named),
     /// Go on after missed messages, a wrong clock, or a merge whose source has parted or was created again.
     #[command(arg = optional_yes())]
-    Accept(Named),
+    Accept {
+        #[command(flatten)]
+        named: Named,
+        /// Instead, let the queues that a failover has moved away deliver here too. Each job then runs in both
+        /// clusters.
+        #[arg(long)]
+        resume_queues: bool,
+    },
     /// Delete mirrors here, and copy them anew.
     Reset {
         #[command(flatten)]
@@ -175,7 +182,10 @@ pub(super) async fn run(command: LinksCommand, client: &Client, output: &mut Out
             failover::take_over(&links, &scope, skip_offsets, confirmation).await?
         }
         LinksCommand::Rejoin(named) => links.change(&named.streams, LinkChange::Rejoin).await?,
-        LinksCommand::Accept(named) => links.change(&named.streams, LinkChange::Accept).await?,
+        LinksCommand::Accept { named, resume_queues: true } => {
+            links.change(&named.streams, LinkChange::ResumeQueues).await?
+        }
+        LinksCommand::Accept { named, .. } => links.change(&named.streams, LinkChange::Accept).await?,
         LinksCommand::Reset { named, confirmation } => {
             confirmation.confirm_after(&text(&links.plan_reset(&named.streams).await?), "delete these mirrors")?;
             links.change(&named.streams, LinkChange::Reset).await?

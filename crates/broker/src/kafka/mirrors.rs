@@ -38,6 +38,16 @@ impl KafkaCalls<'_> {
         Some(self.node.link_service()?.mirrored_streams())
     }
 
+    /// Whether a link leads to this cluster.
+    pub fn has_link_to(self, cluster_id: &str) -> bool {
+        self.node.link_service().is_some_and(|links| links.has_link_to(cluster_id))
+    }
+
+    /// See [`LinkService::source_end`](crate::LinkService::source_end).
+    pub fn source_end(self, stream: StreamId, partition: PartitionId) -> Option<Offset> {
+        self.node.link_service()?.source_end(stream, partition)
+    }
+
     /// Whether all servers of the cluster know that the clients of such streams move.
     pub fn knows_failovers(self) -> bool {
         self.feature_level() >= FAILOVER_LEVEL

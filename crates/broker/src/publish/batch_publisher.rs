@@ -9,7 +9,10 @@ use bytes::Bytes;
 use liftbridge_auth::{Authorized, Owner};
 use liftbridge_commitlog::kafka::KafkaBatch;
 use liftbridge_commitlog::{BatchRole, EncodedBatch};
-use liftbridge_partition::{BatchOrder, BatchRefusal, CheckedBatch, Handover, IfBadDelay, KafkaRefusal, Producer, Publish, PublishBatch, PublishError, PublishOutcome, StreamPolicy, Writer, cost_bytes};
+use liftbridge_partition::{
+    BatchOrder, BatchRefusal, CheckedBatch, Handover, IfBadDelay, KafkaRefusal, Producer, Publish, PublishBatch,
+    PublishError, PublishOutcome, StreamPolicy, Writer, cost_bytes,
+};
 use liftbridge_transactions::Grants;
 use liftbridge_types::{AckPolicy, Codec, Header, Message, Offset, Stamp};
 use tokio::sync::oneshot;

@@ -19,7 +19,10 @@ const SUPPORTED_FEATURES_VERSION: i16 = 4;
 pub(super) fn api_versions(session: &mut Session, request: &Request, version: i16) -> Response {
     session.note_software(&request.client_software_name, &request.client_software_version);
     let Session { context, offer, .. } = &*session;
-    let is_other_cluster = request.cluster_id.as_ref().is_some_and(|id| *id != context.broker.cluster_id());
+    // A failover brings the clients of a linked cluster here. They must not be told to bootstrap again: if Java 4.4
+    // reads that answer and another one in the same poll, the poll throws an `IllegalStateException`.
+    let is_foreign = |id: &String| *id != context.broker.cluster_id() && !context.broker.kafka().has_link_to(id);
+    let is_other_cluster = request.cluster_id.as_ref().is_some_and(is_foreign);
     let is_me = |node: &liftbridge_broker::KafkaNode| node.number == request.node_id && node.id == *context.broker.id();
     let error_code =
         if version >= 3 && !(is_name(&request.client_software_name) && is_name(&request.client_software_version)) {

@@ -289,8 +289,8 @@ impl Reading {
         let status = led.status();
         // The source may have given it what this mirror is yet to copy. After a takeover, it is in the gap.
         if self.next > status.log_end
-            && i64::try_from(self.next.get()).is_ok()
             && client.context.topic_ids.role(stream) == TopicRole::Mirror
+            && client.fetches_ahead.may_come_from_source(client.broker(), led, self.next)
         {
             return if led.is_still_led() { Ok(false) } else { Err(SubscribeError::NotLeader.into()) };
         }

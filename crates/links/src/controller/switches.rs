@@ -41,7 +41,7 @@ impl Switch<'_> {
     }
 
     pub(super) fn is_forced(&self) -> bool {
-        self.first.stored.switch.is_some_and(|switch| switch.is_forced)
+        self.streams.iter().flat_map(|it| it.stored.switch).any(|switch| switch.is_forced)
     }
 }
 

@@ -3,6 +3,7 @@
 use liftbridge_proto::v1::LinkFact;
 
 use super::fact;
+use crate::source::HIDDEN_OUTPUT;
 
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum GroupProblem {
@@ -56,6 +57,9 @@ impl GroupProblem {
             Self::NotStored { cause } => &format!("cannot get its position here: {cause}"),
             Self::OutputBehind { output, .. } => {
                 &format!("has an older position here, until its results in `{output}` are copied")
+            }
+            Self::OutputNotCopied { output } if output == HIDDEN_OUTPUT => {
+                "writes its results to a stream that the link may not read: allow it `Subscribe`, and mirror that stream"
             }
             Self::OutputNotCopied { output } => {
                 &format!("writes its results to `{output}`, which has no mirror here: add one with `links mirror`")

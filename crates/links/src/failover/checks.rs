@@ -6,14 +6,15 @@ use std::fmt::Display;
 use liftbridge_broker::{LinkError, LinkRefusal};
 use liftbridge_proto::v1::failover_terms::Kind;
 use liftbridge_proto::v1::{FailoverTerms, LinkFact, LinkedStreamStatus, SourceStream};
+use liftbridge_types::internal_streams::SCHEMAS;
 use liftbridge_types::matches_name;
 
-use crate::Links;
-use crate::patterns::CopyKind;
-use crate::controller::choosing::{Chooser, Verdict};
 use super::plan::{LinkedStreams, Plan, SourceAnswers};
+use crate::Links;
+use crate::controller::choosing::{Chooser, Verdict};
 use crate::controller::{MatchedStream, matching_pattern};
 use crate::facts::fact;
+use crate::patterns::CopyKind;
 use crate::rules::switches::is_switching;
 use crate::state::State;
 use crate::stored::Stream;
@@ -40,6 +41,11 @@ impl Problem {
     fn of_stream(stream: &str, kind: &str, effect: Effect, text: impl Display) -> Self {
         let fact = LinkFact { stream: stream.to_owned(), ..fact(kind, format_args!("`{stream}`: {text}")) };
         Self { fact, effect }
+    }
+
+    pub(super) fn outputs_unknown(group: String) -> Self {
+        let text = format!("`{group}` writes to too many streams for a plan to know them: name them yourself");
+        Self { fact: LinkFact { group, ..fact("outputs-unknown", text) }, effect: Effect::Warns }
     }
 
     pub(super) fn positions_unknown() -> Self {
@@ -89,26 +95,53 @@ impl Plan {
         uncopied.map(|it| &it.group).collect()
     }
 
+    /// Checks what holds for all streams of a link.
+    pub(super) fn check_link(&mut self, links: &Links, mirrors: &[&Stream], source: &SourceAnswers) {
+        let link = &source.link.name;
+        let mut add = |kind, effect, text: String| {
+            self.problems.push(Problem { fact: LinkFact { link: link.clone(), ..fact(kind, text) }, effect });
+        };
+        if source.description.lacks_link_to_caller {
+            let text = format!("A switch needs a link in each direction: run `links add` in `{link}`");
+            add(LinkRefusal::NoLink.reason(), Effect::Refuses(LinkRefusal::NoLink), text);
+        }
+        // With `--groups`, the operator wants only some of them.
+        let mut options = mirrors.iter().map(|mirror| mirror.counterpart().and_then(|it| it.options.as_ref()));
+        if source.has_hidden_groups && options.any(|it| it.is_none_or(|options| options.groups.is_empty())) {
+            let text = format!(
+                "Some positions are not copied: the link's login needs `DescribeConsumerGroups` and `FetchCursor` in `{link}`"
+            );
+            add("groups-hidden", Effect::NeedsForce, text);
+        }
+        if source.description.time.is_none() || links.local().check_failover_level().is_err() {
+            let text = format!(
+                "This cluster or `{link}` has not finalized its upgrade, so streams may switch one by one: stop \
+                 transactional jobs and the workers of queues first"
+            );
+            add("older-release", Effect::Warns, text);
+        }
+    }
+
     /// Checks that the source would hand each stream over.
     pub(super) fn check_sources(
-        &mut self, links: &Links,
+        &mut self,
+        links: &Links,
         mirrors: &[&Stream],
         linked: &LinkedStreams,
         source: &SourceAnswers,
         terms: &FailoverTerms,
     ) {
-        if source.description.lacks_link_to_caller {
-            let link = source.link.name.clone();
-            let text = format!("A switch needs a link in each direction: run `links add` in `{link}`");
-            let fact = LinkFact { link, ..fact(LinkRefusal::NoLink.reason(), text) };
-            self.problems.push(Problem { fact, effect: Effect::Refuses(LinkRefusal::NoLink) });
-        }
         let described = BTreeMap::from_iter(source.description.streams.iter().map(|it| (&it.name, it)));
         let mut queue_targets = BTreeSet::new();
         for mirror in mirrors {
             let theirs = mirror.counterpart().and_then(|other| described.get(&other.stream)).copied();
             let theirs = theirs.filter(|it| it.identity == mirror.stored.identity);
             self.problems.extend(refusal_of(mirror, theirs));
+            if theirs.is_some_and(|it| has_other_topic_id(links, mirror, it)) {
+                let text =
+                    "it has another topic id than its source, so clients with franz-go must restart when they move";
+                self.problems.push(Problem::of_stream(mirror.name(), "other-topic-id", Effect::Warns, text));
+            }
             if let Some(theirs) = theirs {
                 self.source_generations.insert(mirror.name().to_owned(), theirs.generation);
                 queue_targets.extend(&theirs.queue_targets);
@@ -158,6 +191,11 @@ impl Plan {
         let mirrors = BTreeMap::from_iter(mirrors.iter().map(|mirror| (mirror.name(), mirror)));
         for row in &self.rows {
             let Some(mirror) = mirrors.get(row.stream.as_str()) else { continue };
+            if mirror.counterpart().is_some_and(|source| source.start_time.is_some()) {
+                let text =
+                    "its mirror began with `--start`, so it lacks the source's older messages. No count includes those";
+                self.problems.push(Problem::of_stream(&row.stream, "began-late", Effect::Warns, text));
+            }
             // A takeover tells the state together with its losses.
             if let Some(Kind::SwitchWithinMs(within_ms)) = terms.kind {
                 self.problems.extend(problem_of_state(mirror, row, within_ms));
@@ -207,7 +245,9 @@ fn problem_of_state(mirror: &Stream, row: &LinkedStreamStatus, within_ms: u64) -
         State::NoWriter => return None,
         State::Waiting | State::TwoWriters => Effect::Warns,
         State::Missed if !stops_at_loss => Effect::Warns,
-        state if state.needs_operator() => Effect::NeedsForce,
+        // The cause may be a position, or may have been mended a moment ago.
+        State::Refused => Effect::NeedsForce,
+        state if state.needs_operator() => Effect::Refuses(LinkRefusal::NotReady),
         _ => return None,
     };
     let text = format!("it is `{}`: {}", row.state, row.detail);
@@ -226,4 +266,10 @@ fn effect_of_note(kind: &str) -> Option<Effect> {
         | "group-has-committed" | "has-strays" => Some(Effect::Warns),
         _ => None,
     }
+}
+
+fn has_other_topic_id(links: &Links, mirror: &Stream, theirs: &SourceStream) -> bool {
+    mirror.name() == theirs.name
+        && mirror.name() != SCHEMAS.name
+        && theirs.first_stream != Some(links.first_stream_of(mirror))
 }

@@ -11,8 +11,8 @@ use liftbridge_types::matches_name;
 use tokio::time::timeout;
 
 pub(crate) use super::checks::{Effect, Problem};
-use crate::controller::choosing::Chooser;
 use crate::Links;
+use crate::controller::choosing::Chooser;
 use crate::facts::Outcome;
 use crate::rules::applications::StreamUsers;
 use crate::rules::roles::OWN_GROUPS_MAX;
@@ -55,6 +55,8 @@ pub(super) struct SourceAnswers {
     pub(super) link: Link,
     pub(super) description: SourceDescription,
     groups: Vec<Positions>,
+    /// Whether the link lacks the right to see some groups.
+    pub(super) has_hidden_groups: bool,
 }
 
 /// A group, a cursor or a queue in one stream, with the names that streams have here.
@@ -150,7 +152,7 @@ impl Links {
         terms: &FailoverTerms,
     ) -> Result<(), LinkError> {
         let source = match terms.kind {
-            Some(Kind::SwitchWithinMs(_)) => self.ask_for_switch(linked).await?,
+            Some(Kind::SwitchWithinMs(_)) => self.ask_for_switch(linked, terms).await?,
             _ => None,
         };
         let readers = self.moving_readers(plan, linked, source.as_ref()).await;
@@ -175,6 +177,7 @@ impl Links {
         }
         let new = Vec::from_iter(mirrors.iter().filter(|it| source.is_none() || !plan.switching.contains(it.name())));
         if let Some(source) = source.filter(|_| !new.is_empty()) {
+            plan.check_link(self, &new, &source);
             plan.check_sources(self, &new, linked, &source, terms);
             plan.check_unmirrored(linked, &source, pattern, &Chooser::new(self, &source.description));
         }
@@ -185,7 +188,11 @@ impl Links {
 
     /// Even giving a switch up needs an answer of the source, so a switch does not begin without one. `None` if no
     /// stream mirrors that cluster any more.
-    async fn ask_for_switch(&self, linked: &LinkedStreams) -> Result<Option<SourceAnswers>, LinkError> {
+    async fn ask_for_switch(
+        &self,
+        linked: &LinkedStreams,
+        terms: &FailoverTerms,
+    ) -> Result<Option<SourceAnswers>, LinkError> {
         let Some(source) = linked.streams.iter().find_map(|it| it.stored.mirrored.as_ref()) else { return Ok(None) };
         let link = self.link_to_source(source)?;
         let remote = self.remote(&link);
@@ -193,12 +200,13 @@ impl Links {
         let patterns = link.stored.mirrors.iter().map(|it| &it.pattern).chain(&names).cloned().collect();
         let request = DescribeSourceRequest { patterns, cluster_id: self.broker.cluster_id(), ..Default::default() };
         let description = remote.describe(request).await?;
-        let groups = remote.ask(|server| server.positions(positions_request(names))).await?.groups;
-        Ok(Some(SourceAnswers {
-            link,
-            description,
-            groups: groups.into_iter().filter_map(positions_from_wire).collect(),
-        }))
+        let positions = remote.ask(|server| server.positions(positions_request(names))).await?;
+        // The plan would lack the streams that those groups need.
+        if !positions.failure.is_empty() && !terms.is_forced {
+            return Err(LinkError::unavailable(format_args!("{:.256}", positions.failure)));
+        }
+        let groups = positions.groups.into_iter().filter_map(positions_from_wire).collect();
+        Ok(Some(SourceAnswers { link, description, groups, has_hidden_groups: positions.has_hidden_groups }))
     }
 
     /// The readers that the link copies. The source may have some that are not copied yet.
@@ -213,6 +221,8 @@ impl Links {
         if found.as_ref().is_none_or(|found| found.failure.is_some()) {
             plan.problems.push(Problem::positions_unknown());
         }
+        let unlisted = found.iter().flat_map(|found| &found.groups).filter(|group| group.outputs == Outputs::Any);
+        plan.problems.extend(BTreeSet::from_iter(unlisted.map(label)).into_iter().map(Problem::outputs_unknown));
         let mut readers = self.local_queues(&names);
         let own = found.iter().flat_map(|found| &found.groups);
         readers.extend(own.filter_map(|group| Reader::of(group, |name| names.get(name).cloned())));

@@ -263,7 +263,16 @@ impl Plan {
         }
 
         let is_of_this_stream = |it: &&SourceMerge| it.cluster_id == names.cluster_id && it.stream == names.stream;
-        let Some(back) = theirs.merges.iter().find(is_of_this_stream) else { return plan };
+        let Some(back) = theirs.merges.iter().find(is_of_this_stream) else {
+            let has_ended = |origin| !is_elsewhere(origin) && theirs.merges.iter().all(|it| it.origin != origin);
+            if history.merged.iter().any(|it| has_ended(it.origin)) {
+                plan.shortfall = format!(
+                    "`{link}` also has messages from a merge that has ended. If this stream replaces their source, \
+                     run `links merge` for it in `{link}` too, and they will come"
+                );
+            }
+            return plan;
+        };
         // Such a merge stores what is published here as messages of the ancestor, and those would come back.
         if !back.is_by_origin && back.origin == own.identity && own.identity != own_origin(own) {
             plan.shortfall = format!(

@@ -14,6 +14,8 @@ use prost::Message;
 
 use crate::Links;
 
+/// Stands for an output that the caller may not see. No stream has this name.
+pub(crate) const HIDDEN_OUTPUT: &str = "";
 const UNREADABLE: &str = "the source cannot read the positions of some groups now";
 
 /// The names under which the kinds of positions travel between clusters.
@@ -51,7 +53,10 @@ impl Links {
         all.retain(|group| request.knows_reports || !group.queue.takes_reports());
         for group in &mut all {
             if let Outputs::Streams(names) = &mut group.outputs {
-                names.retain(|name| caller.sees(Resource::stream(name)));
+                let shown = |name: &String| {
+                    if caller.sees(Resource::stream(name)) { name.clone() } else { HIDDEN_OUTPUT.to_owned() }
+                };
+                *names = names.iter().map(shown).collect();
             }
         }
         // An earlier release would fail at such a queue in each round, and never reach the positions behind it.

@@ -21,6 +21,10 @@ const SUFFIX: &str = "strays";
 /// It has the partition that a saved stray comes from.
 const PARTITION_HEADER: &str = "Liftbridge-Stray-Partition";
 
+/// It has the id that a publisher gave to a saved stray. Strays of two partitions may share one, and `NAME.strays`
+/// would take the second for a duplicate.
+const OWN_ID_HEADER: &str = "Liftbridge-Stray-Id";
+
 impl Links {
     /// Moves the strays to `NAME.strays`. Says how many those are, and which could not be read.
     pub(crate) async fn save_strays(&self, stream: &Stream) -> CommandResult {
@@ -44,6 +48,7 @@ impl Links {
     ) -> Result<(), LinkError> {
         let name = self.ensure_side_stream(stream, SUFFIX).await?;
         for record in &mut records {
+            rename_header(record, MESSAGE_ID_HEADER, OWN_ID_HEADER);
             record.headers.push(Header { name: PARTITION_HEADER.into(), value: partition.to_string().into() });
         }
         let authorize = |request| Ok(Authorized::internal(request));
@@ -113,6 +118,10 @@ fn by_partition(original: &Stream, records: Vec<Record>) -> Result<BTreeMap<Part
             ))
         })?;
         record.headers.retain(|header| header.name != PARTITION_HEADER);
+        if record.headers.iter().any(|header| header.name == OWN_ID_HEADER) {
+            record.headers.retain(|header| header.name != MESSAGE_ID_HEADER);
+            rename_header(&mut record, OWN_ID_HEADER, MESSAGE_ID_HEADER);
+        }
         sorted.entry(partition).or_default().push(record);
     }
     Ok(sorted)
@@ -127,4 +136,10 @@ fn partition_of(original: &Stream, record: &Record) -> Option<PartitionId> {
         None => header(MESSAGE_ID_HEADER)?.strip_prefix(&format!("{}/", original.stored.identity))?.split_once('/')?.0,
     };
     PartitionId::new(number.parse().ok()?)
+}
+
+fn rename_header(record: &mut Record, old: &str, new: &'static str) {
+    for header in record.headers.iter_mut().filter(|header| header.name == old) {
+        header.name = new.into();
+    }
 }

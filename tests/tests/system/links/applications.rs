@@ -1,6 +1,8 @@
 //! A failover moves streams, positions, queues and schemas together.
 
-use liftbridge_client::Outgoing;
+use std::time::Duration;
+
+use liftbridge_client::{LinkChange, Outgoing};
 use liftbridge_tests::server::{Options, within};
 
 use super::{Site, mirrored, until};
@@ -43,6 +45,8 @@ async fn one_stream_that_does_not_finish_opens_all_sources_again_and_the_command
     let mut transaction = producer.begin();
     transaction.publish("results", Outgoing::new("open")).await.unwrap();
     eu.until_output("subscribe results --isolation read_uncommitted --values", "open").await;
+    // The repeated command shortens the wait of this one.
+    us.client.links().change("*", LinkChange::Switch(Duration::from_hours(1))).await.unwrap();
     us.assert_refuses("links switch --link eu --within 2s", "0 of 2 streams are writable here").await;
     eu.publish("orders", "a").await;
     transaction.commit().await.unwrap();

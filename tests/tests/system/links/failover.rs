@@ -284,3 +284,15 @@ async fn a_third_mirror_keeps_its_strays_after(command: &str) {
     asia.until_output("links reset orders --yes", "is copied anew").await;
     asia.until_values("orders.strays", "late").await;
 }
+
+#[tokio::test]
+async fn a_reset_says_beforehand_how_many_old_messages_the_source_lacks() {
+    let (eu, us) = mirrored("").await;
+    eu.publish("orders", "a b c").await;
+    us.until_values("orders", "a b c").await;
+    eu.run("streams truncate orders --before 2 --yes").await;
+    eu.until_values("orders", "c").await;
+    let warning = us.client.links().plan_reset("orders").await.unwrap().facts.pop().unwrap();
+    assert_eq!(warning.kind, "would-lose-history");
+    assert_eq!(warning.count, Some(2));
+}

@@ -91,6 +91,6 @@ async fn a_former_source_of_level_18_keeps_its_outputs_its_hidden_strays_and_its
     assert_eq!(groups.iter().find(|group| group.name == "copiers").unwrap().outputs, ["invoices"]);
     site.until_values("parcels", "before stray").await;
 
-    site.run("links accept orders").await;
+    site.run("links accept orders --resume-queues").await;
     site.finish("waiting").await;
 }

@@ -80,8 +80,9 @@ async fn a_pattern_leaves_the_results_of_jobs_and_the_dead_letters() {
     eu.run("queues work billing --count 1 --exec false").await;
     eu.until_values("billing.dead", "stray").await;
     let mut input = eu.client.join_group("copier", ConsumerOptions::new(["orders"]).commit_on_request()).await.unwrap();
-    let order = within("an order", input.next()).await.unwrap();
+
     let mut producer = eu.client.transactional("copier").open().await.unwrap();
+    let order = within("an order", input.next()).await.unwrap();
     let mut transaction = producer.begin();
     transaction.publish("results", Outgoing::new(order.value)).await.unwrap();
     transaction.commit_with(&mut input).await.unwrap();
@@ -122,8 +123,8 @@ async fn a_command_that_fails_for_one_stream_does_the_others_and_says_so() {
 async fn the_strays_that_a_reset_has_saved_go_to_their_partitions() {
     let (eu, us) = mirrored("--compact-enabled true --partitions 2").await;
     eu.proxy.cut(true);
-    eu.run("publish orders first --key a --partition 0").await;
-    eu.run("publish orders second --key b --partition 1").await;
+    eu.run("publish orders first --key a --partition 0 --header Liftbridge-Message-Id=same").await;
+    eu.run("publish orders second --key b --partition 1 --header Liftbridge-Message-Id=same").await;
     take_over_and_rejoin(&eu, &us).await;
     eu.until_output("links strays orders", "orders/0 0 to 0 orders/1 0 to 0").await;
     assert!(eu.run("links strays * --publish").await.contains("2 strays are left, because the stream is compacted"));

@@ -13,6 +13,7 @@ use crate::failure::Failure;
 use crate::output::{note, printable};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// How often the command says what it waits for.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// How long the command waits for a takeover, or for a switch to be given up.
@@ -93,7 +94,17 @@ async fn until_writable(links: &Links, begun: LinkChanged, timeout: Duration) ->
     let names = BTreeSet::from_iter(begun.streams.iter().cloned());
     loop {
         let asked_at = Instant::now();
-        let mut rows = links.status().await?;
+        let mut rows = match links.status().await {
+            Ok(rows) => rows,
+            Err(error) if error.retryable() && began.elapsed() < timeout => {
+                tokio::time::sleep(POLL_INTERVAL).await;
+                continue;
+            }
+            Err(error) => {
+                let text = format!("it has begun, and goes on, but its status cannot be read: {error}");
+                return Err(Failure::Handover(printable(&text)));
+            }
+        };
         rows.retain(|row| names.contains(&row.stream));
         let writable = BTreeMap::from_iter(rows.iter().filter(|row| is_writable(row)).map(|row| (&row.stream, row)));
         if writable.len() == names.len() {
@@ -119,7 +130,7 @@ async fn until_writable(links: &Links, begun: LinkChanged, timeout: Duration) ->
             note!("{}", printable(waits.map_or(&count, |fact| &fact.text)));
         }
         // The status of many streams is work for the servers, which have better things to do now.
-        tokio::time::sleep(POLL_INTERVAL.max(2 * asked_at.elapsed())).await;
+        tokio::time::sleep((10 * asked_at.elapsed()).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX)).await;
     }
 }
 

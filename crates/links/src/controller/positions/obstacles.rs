@@ -88,7 +88,8 @@ impl PositionSync {
         let names = BTreeSet::from_iter(switch.streams.iter().filter_map(|it| Some(&it.counterpart()?.stream)));
         let writes = |group: &Positions| match &group.outputs {
             Outputs::Streams(outputs) => outputs.iter().any(|name| names.contains(name)),
-            Outputs::Any => true,
+            // Such a group would otherwise hold up each switch of the link.
+            Outputs::Any => false,
         };
         self.theirs.groups.iter().filter(|group| names.contains(&group.stream) || writes(group)).collect()
     }
@@ -106,8 +107,7 @@ impl PositionSync {
         if switch.is_forced() {
             return None;
         }
-        let counts = |it: &GroupProblem| matches!(it, GroupProblem::MembersBehind | GroupProblem::NotStored { .. });
-        self.failure().or_else(|| self.first_problem(&self.groups_of(switch), counts))
+        self.failure().or_else(|| self.first_problem(&self.groups_of(switch), needs_force))
     }
 
     /// Why the positions here are not the last ones of the demoted source yet.
@@ -117,10 +117,9 @@ impl PositionSync {
         last: &mut LastPositions,
     ) -> Option<String> {
         let is_in_grace = last.since.elapsed() < GRACE_PERIOD;
-        if switch.is_forced() && !is_in_grace {
-            return None;
-        }
-        if let Some(failure) = self.failure() {
+        // A switch may have been forced for another reason, so a short failure must not cost its jobs their positions.
+        let has_waited_enough = switch.is_forced() && last.since.elapsed() > FAILING_TIME_MAX;
+        if let Some(failure) = self.failure().filter(|_| !has_waited_enough) {
             return Some(failure);
         }
         let groups = self.groups_of(switch);
@@ -139,12 +138,20 @@ impl PositionSync {
         }
         let final_answer = *last.final_answer.get_or_insert(self.theirs.number);
         // With `--only`, the dead letter stream may stay behind, and its replays may never arrive.
-        let awaits_replays = is_in_grace || groups.iter().any(|group| moves(group));
+        let awaits_replays = is_in_grace || !switch.is_forced() && groups.iter().any(|group| moves(group));
         self.first_problem(&groups, |problem| match problem {
-            GroupProblem::MembersBehind | GroupProblem::NotStored { .. } => !switch.is_forced(),
+            GroupProblem::NotStored { .. } if is_in_grace => true,
             GroupProblem::OutputBehind { stored_answer, .. } => *stored_answer < final_answer,
             GroupProblem::ReplaysBehind => awaits_replays,
-            _ => false,
+            other => needs_force(other) && !switch.is_forced(),
         })
     }
+}
+
+/// Whether a switch would leave a position or its results behind.
+fn needs_force(problem: &GroupProblem) -> bool {
+    matches!(
+        problem,
+        GroupProblem::MembersBehind | GroupProblem::NotStored { .. } | GroupProblem::OutputNotCopied { .. }
+    )
 }

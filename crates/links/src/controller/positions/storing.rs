@@ -19,7 +19,7 @@ use crate::rules::outputs::{Ends, Snapshot};
 use crate::rules::positions::{OwnPositions, capped, capped_queue, changed, changed_queue, copy_mode, raise_to_start};
 use crate::rules::queues::QueuePair;
 use crate::rules::roles::OWN_GROUPS_MAX;
-use crate::source::{group_name, label, outputs_among, queue_of};
+use crate::source::{HIDDEN_OUTPUT, group_name, label, outputs_among, queue_of};
 use crate::stored::Stream;
 
 const LEADER_IS_SILENT: &str = "the leader of a partition here does not answer";
@@ -128,7 +128,7 @@ impl LinkController {
         }
         // The mirror of a new output does not exist yet, and one whose source was created again copies nothing.
         for name in theirs.iter().flat_map(|group| self.uncopied_outputs(group)) {
-            if takes_name(&self.link.stored.mirrors, name) {
+            if name != HIDDEN_OUTPUT && takes_name(&self.link.stored.mirrors, name) {
                 output_ends.insert(name.clone(), Vec::new());
             }
         }
@@ -291,7 +291,7 @@ impl LinkController {
         let held = copied.held.entry(key.clone()).or_default();
         if let Some(output) = held.advance(newest, &round.output_ends) {
             let stored_answer = held.released.as_ref().map_or(0, |it| it.answer);
-            round.problems.insert(key, GroupProblem::OutputBehind { output, stored_answer });
+            round.problems.entry(key).or_insert(GroupProblem::OutputBehind { output, stored_answer });
             copied.is_synced = false;
         }
         held.released.as_ref().map(|it| it.positions.clone())
@@ -343,8 +343,11 @@ impl LinkController {
     async fn try_store(&self, Write { stream, positions, terms, .. }: &Write<'_>) -> Result<(), GroupProblem> {
         let here = self.links.local();
         let not_stored = |error: LinkError| GroupProblem::NotStored { cause: error.to_string() };
-        // A takeover does not wait for this round, and its groups may be at work already.
-        if self.links.stream(stream.name()).is_none_or(|now| now.stored.generation != stream.stored.generation) {
+        // A takeover, or a later controller, does not wait for this round. The groups may be at work here already.
+        let has_same_role = |now: Stream| {
+            now.stored.generation == stream.stored.generation && now.stored.handover == stream.stored.handover
+        };
+        if !self.links.stream(stream.name()).is_some_and(has_same_role) {
             return Err(not_stored(LinkError::Stale));
         }
         here.store_positions(&self.link.name, &stream.agreed, positions, *terms).await.map_err(not_stored)?;

@@ -20,8 +20,9 @@ use crate::stored::Stream;
 const HELD_BACK_DELAY: Duration = Duration::from_millis(250);
 /// How long a partition waits for credit, its turn or the archive before it says that it has more.
 const STALL_DELAY: Duration = Duration::from_secs(1);
-/// How often a partition in a switch looks whether its stream has been demoted.
-const ROLE_INTERVAL: Duration = Duration::from_millis(100);
+/// How often a partition in a switch looks whether its stream has been demoted: at first, and if that takes long.
+const ROLE_INTERVAL_MIN: Duration = Duration::from_millis(100);
+const ROLE_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 impl Links {
     /// Adds the ends of their partitions to described streams. Each leader is asked once.
@@ -80,6 +81,7 @@ impl Sender {
         let mut told_final_in = None;
         let mut told_end = next;
         let mut due = None;
+        let began = Instant::now();
         loop {
             let changed = pin!(led.changed());
             if led.has_more(next).await != Ok(false) {
@@ -103,7 +105,8 @@ impl Sender {
                 due.get_or_insert_with(|| Instant::now() + HELD_BACK_DELAY);
             }
 
-            let alarm = if want.awaits_final_end { Some(Instant::now() + ROLE_INTERVAL) } else { due };
+            let role_interval = began.elapsed().clamp(ROLE_INTERVAL_MIN, ROLE_INTERVAL_MAX);
+            let alarm = if want.awaits_final_end { Some(Instant::now() + role_interval) } else { due };
             match alarm {
                 Some(time) => tokio::select! {
                     biased;

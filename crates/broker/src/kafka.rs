@@ -5,4 +5,3 @@ mod groups;
 mod mirrors;
 
 pub use cluster::{AdvertiseError, KafkaNode};
-pub use mirrors::{FirstStream, MirroredStream};

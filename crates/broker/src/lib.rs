@@ -111,7 +111,7 @@ pub use errors::{
 pub use external_subscribers::{AckInbox, ExternalSubscribers, InboxAcks, OutboundMessage};
 pub use follow::TransferPace;
 pub use inflows::Copier;
-pub use kafka::{AdvertiseError, FirstStream, KafkaNode, MirroredStream};
+pub use kafka::{AdvertiseError, KafkaNode};
 pub use liftbridge_coordinator::{CoordinatorError, Holdings, SharedTable, SharedTables, TableUse, WARNING_PREFIX};
 pub use liftbridge_groups::cursors::{
     ConnectionId, CursorError, CursorName, FetchCursor, FoundCursor, GroupPartition, InTransaction, InvalidCursorName,
@@ -137,7 +137,7 @@ pub use liftbridge_partition::{
     StopPosition, StreamMetrics, StreamPolicy, SubscribeError, SubscriptionEnd, SwitchPhase, SyncRules, Writer,
     record_bytes, record_copy, record_memory_bytes, topic_config,
 };
-pub use link_service::{DegradedLink, FailoverReadiness, LinkService};
+pub use link_service::{DegradedLink, FailoverReadiness, FirstStream, LinkService, MirroredStream};
 pub use links::{
     CopiedState, FoundPositions, Outputs, PositionCopy, PositionKind, Positions, QueueDefinition, QueueReplays,
     ReplaysCopy, ReplaysOutcome, SharedLetters,

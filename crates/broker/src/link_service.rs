@@ -7,8 +7,6 @@ use futures_util::future::BoxFuture;
 use liftbridge_metadata_raft::CataloguedStream;
 use liftbridge_types::{LinkedStream, Offset, PartitionId, StreamId, StreamSettings};
 
-use crate::kafka::MirroredStream;
-
 /// The links on this server.
 pub trait LinkService: Send + Sync {
     /// Answers the links on another server of this cluster.
@@ -68,4 +66,24 @@ pub struct FailoverReadiness {
     pub can_switch: Option<bool>,
     /// For a takeover.
     pub can_take_over: Option<bool>,
+}
+
+/// A stream that is a mirror, or has been one. Its clients may come from another cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MirroredStream {
+    /// Its id here.
+    pub id: StreamId,
+    /// Whether it is a mirror now.
+    pub is_mirror: bool,
+    /// `None` if it has a topic id of its own.
+    pub first: Option<FirstStream>,
+}
+
+/// The stream with which a line of mirrors began.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FirstStream {
+    /// Its cluster.
+    pub cluster_id: String,
+    /// Its id there.
+    pub id: StreamId,
 }

@@ -18,7 +18,8 @@ use liftbridge_types::internal_streams::{SCHEMAS, is_reserved};
 
 pub(crate) use self::names::{LinkedResources, is_link};
 use crate::Links;
-use crate::source::{group_name, positions_from_wire, positions_request};
+use crate::group_names::group_name;
+use crate::source::{positions_from_wire, positions_request};
 use crate::stored::{Link, Stream};
 
 /// For whom a source is asked.

@@ -12,11 +12,10 @@ use liftbridge_types::{WrittenAddress, matches_name};
 use crate::Links;
 use crate::concurrently::concurrently;
 use crate::facts::Outcome;
-use crate::patterns::CopyKind;
 use crate::rules::origins;
 use crate::source::PATTERNS_MAX;
 use crate::state::State;
-use crate::stored::{Link, Stream};
+use crate::stored::{CopyKind, Link, Stream};
 use crate::strays::StrayAction;
 
 const LINKS_MAX: usize = 1000;

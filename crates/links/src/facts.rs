@@ -11,7 +11,7 @@ use liftbridge_types::Timestamp;
 use liftbridge_types::internal_streams::SCHEMAS;
 
 pub(crate) use self::groups::GroupProblem;
-use crate::source::queue_label;
+use crate::group_names::queue_label;
 use crate::state::format_time;
 
 /// What a command has done, or what a dry run has found.

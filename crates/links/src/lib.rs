@@ -95,6 +95,7 @@ mod facts;
 mod failover;
 mod fetcher;
 mod first_stream;
+mod group_names;
 mod local_log;
 mod local_status;
 mod losses;

@@ -16,19 +16,12 @@ use crate::controller::{MatchedStream, matching_pattern};
 use crate::facts::{LinkedNames, Outcome, fact};
 use crate::rules::conflicts::ConflictPolicy;
 use crate::rules::names;
-use crate::stored::Link;
+use crate::stored::{CopyKind, Link};
 
 /// The most patterns of one `--exclude`. Each is held against each stream.
 const EXCLUDED_MAX: usize = 64;
 /// How far the time of `--start` may be ahead of the clocks of both clusters.
 const START_LEAD_MAX: Duration = Duration::from_mins(1);
-
-/// The two ways in which a link copies a stream.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum CopyKind {
-    Mirror,
-    Merge,
-}
 
 /// A pattern that is being added, and what it does to the streams that exist now.
 struct NewPattern<'a> {

@@ -15,8 +15,7 @@ use liftbridge_types::internal_streams::SCHEMAS;
 use liftbridge_types::{StreamName, matches_name};
 
 pub(crate) use self::positions::{
-    HIDDEN_OUTPUT, group_name, label, outputs_among, positions_from_wire, positions_request, positions_to_wire,
-    queue_label, queue_of, states_from_wire,
+    outputs_among, positions_from_wire, positions_request, positions_to_wire, queue_of, states_from_wire,
 };
 use crate::Links;
 use crate::rules::roles::LinkToCaller;

@@ -35,6 +35,13 @@ pub(crate) struct Stream {
     pub(crate) stored: StoredStream,
 }
 
+/// The two ways in which a link copies a stream.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CopyKind {
+    Mirror,
+    Merge,
+}
+
 /// What a partition remembers.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct PartitionState {

@@ -330,6 +330,8 @@ pub(super) const LAYERS: &[Layer] = &[
         may_use: MayUse::Only(&[
             "liftbridge-types",
             "liftbridge-proto",
+            // The strays of the registry travel as versions of subjects.
+            "liftbridge-schemas",
             "liftbridge-auth",
             "liftbridge-pool",
             "liftbridge-access-wire",

@@ -6,26 +6,7 @@ use liftbridge_metadata_raft::FAILOVER_LEVEL;
 use liftbridge_types::{Offset, PartitionId, StreamId};
 
 use crate::broker::KafkaCalls;
-
-/// A stream that is a mirror, or has been one. Its clients may come from another cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MirroredStream {
-    /// Its id here.
-    pub id: StreamId,
-    /// Whether it is a mirror now.
-    pub is_mirror: bool,
-    /// `None` if it has a topic id of its own.
-    pub first: Option<FirstStream>,
-}
-
-/// The stream with which a line of mirrors began.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FirstStream {
-    /// Its cluster.
-    pub cluster_id: String,
-    /// Its id there.
-    pub id: StreamId,
-}
+use crate::link_service::MirroredStream;
 
 impl KafkaCalls<'_> {
     /// A number that grows with each change of the metadata.

@@ -11,11 +11,10 @@ use prost::Message;
 
 use crate::Links;
 use crate::encryption::no_master_key;
-use crate::patterns::CopyKind;
 use crate::rules::conflicts::ConflictPolicy;
 use crate::rules::{names, roles};
 use crate::rules::{origins, settings};
-use crate::stored::Stream;
+use crate::stored::{CopyKind, Stream};
 
 const DEFAULT_REPLICAS: u32 = 3;
 /// The most sources that one compacted stream merges.

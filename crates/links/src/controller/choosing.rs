@@ -7,9 +7,8 @@ use liftbridge_proto::v1::{LinkPattern, SourceDescription, SourceStream};
 
 use super::MatchedStream;
 use crate::Links;
-use crate::patterns::CopyKind;
 use crate::rules::{names, origins};
-use crate::stored::{Link, Stream};
+use crate::stored::{CopyKind, Link, Stream};
 
 /// What becomes of one stream of the source.
 #[derive(Clone, Debug, PartialEq, Eq)]

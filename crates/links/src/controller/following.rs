@@ -12,11 +12,10 @@ use super::LinkController;
 use super::adopting::{MatchedStream, is_encrypted};
 use super::choosing::{Chooser, Verdict};
 use crate::concurrently::concurrently;
-use crate::patterns::CopyKind;
 use crate::rules::conflicts::ConflictPolicy;
 use crate::rules::{names, origins, settings};
 use crate::state::{CopyStatus, State};
-use crate::stored::Stream;
+use crate::stored::{CopyKind, Stream};
 
 /// The most partitions of one source that a merge takes.
 const SOURCE_PARTITIONS_MAX: u32 = 100_000;

@@ -22,9 +22,10 @@ use self::obstacles::Obstacles;
 use self::replays::ReplaySync;
 use super::LinkController;
 use crate::Links;
+use crate::group_names::label;
 use crate::rules::outputs::{Ends, HeldPositions};
 use crate::rules::switches::is_switching;
-use crate::source::{label, positions_from_wire, positions_request};
+use crate::source::{positions_from_wire, positions_request};
 use crate::state::CopyStatus;
 use crate::stored::Stream;
 

@@ -3,7 +3,7 @@
 use liftbridge_proto::v1::LinkFact;
 
 use super::fact;
-use crate::source::HIDDEN_OUTPUT;
+use crate::group_names::HIDDEN_OUTPUT;
 
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum GroupProblem {

@@ -14,10 +14,9 @@ use crate::Links;
 use crate::controller::choosing::{Chooser, Verdict};
 use crate::controller::{MatchedStream, matching_pattern};
 use crate::facts::fact;
-use crate::patterns::CopyKind;
 use crate::rules::switches::is_switching;
 use crate::state::State;
-use crate::stored::Stream;
+use crate::stored::{CopyKind, Stream};
 
 /// The text of a refusal travels in a header.
 const LISTED_PROBLEMS_MAX: usize = 8;

@@ -14,9 +14,10 @@ pub(crate) use super::checks::{Effect, Problem};
 use crate::Links;
 use crate::controller::choosing::Chooser;
 use crate::facts::Outcome;
+use crate::group_names::{group_name, label, queue_label};
 use crate::rules::applications::StreamUsers;
 use crate::rules::roles::OWN_GROUPS_MAX;
-use crate::source::{group_name, label, positions_from_wire, positions_request, queue_label, queue_of};
+use crate::source::{positions_from_wire, positions_request, queue_of};
 use crate::stored::{Link, Stream};
 
 /// A takeover must work while a part of this cluster is down, too.

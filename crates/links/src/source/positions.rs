@@ -13,14 +13,9 @@ use liftbridge_types::{GroupId, Offset, group_of_cursor};
 use prost::Message;
 
 use crate::Links;
+use crate::group_names::{HIDDEN_OUTPUT, KINDS, group_name, kind_name};
 
-/// Stands for an output that the caller may not see. No stream has this name.
-pub(crate) const HIDDEN_OUTPUT: &str = "";
 const UNREADABLE: &str = "the source cannot read the positions of some groups now";
-
-/// The names under which the kinds of positions travel between clusters.
-const KINDS: [(PositionKind, &str); 3] =
-    [(PositionKind::Cursor, "cursor"), (PositionKind::Kafka, "kafka"), (PositionKind::Queue, "queue")];
 
 impl Links {
     /// The positions that the caller may see.
@@ -161,25 +156,6 @@ pub(crate) fn queue_of(positions: &Positions) -> Option<Queue> {
     let mut queue = Queue::new(GroupId::new(&positions.name).ok()?, None, positions.queue.has_kafka_defaults);
     queue.set_texts(positions.queue.settings.clone()).ok()?;
     Some(queue)
-}
-
-/// The name under which operators and rules know it.
-pub(crate) fn group_name(positions: &Positions) -> &str {
-    group_of_cursor(&positions.name).filter(|_| positions.kind == PositionKind::Cursor).unwrap_or(&positions.name)
-}
-
-/// A group as `KIND/NAME`, which is its form in the status and in the metadata.
-pub(crate) fn label(positions: &Positions) -> String {
-    format!("{}/{}", kind_name(positions.kind), positions.name)
-}
-
-/// The [`label`] of a queue.
-pub(crate) fn queue_label(queue: &str) -> String {
-    format!("{}/{queue}", kind_name(PositionKind::Queue))
-}
-
-fn kind_name(kind: PositionKind) -> &'static str {
-    KINDS.iter().find(|(known, _)| *known == kind).map_or("", |(_, name)| name)
 }
 
 pub(crate) fn positions_to_wire(positions: Positions) -> GroupPositions {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use liftbridge_broker::{LinkError, Outputs, own_streams_of};
 
 use crate::Links;
-use crate::source::group_name;
+use crate::group_names::group_name;
 
 impl Links {
     /// Their names, each with the reason. Only a job whose input is linked can run in the other cluster.

@@ -3,11 +3,12 @@
 use std::path::Path;
 
 use liftbridge_client::{Offset, Outgoing};
+use liftbridge_tests::admin::admin;
 use liftbridge_tests::damage;
 use liftbridge_tests::server::Server;
 use tempfile::TempDir;
 
-use super::{Site, messages, mirrored, run};
+use super::{Site, messages, mirrored, run, until};
 
 const SKIPPED: u64 = 16_777_216;
 
@@ -20,7 +21,10 @@ async fn a_switch_needs_a_link_back_and_loses_nothing() {
     eu.run("groups seek ours --stream orders --to offset:1").await;
     us.run("links switch orders").await;
     assert!(us.run("groups lag ours").await.split_whitespace().rev().take(4).eq(["-", "0", "1", "1"]));
-    eu.assert_refuses("publish orders x", "readonly").await;
+    // The former source says "try again" until it has seen that the switch was not given up.
+    let refusal = async || admin(&eu.server, &["publish", "orders", "x"]).await.stderr;
+    let last_refusal = until(refusal, |text| !text.contains("a switch moves the writers")).await;
+    assert!(last_refusal.contains("readonly"), "{last_refusal}");
     us.publish("orders", "b").await;
     eu.run("links switch orders").await;
     eu.publish("orders", "c").await;

@@ -12,7 +12,8 @@ use tokio::time::Instant;
 
 use super::{GroupInStream, Logs, SyncMode, Targets, local_log};
 use crate::controller::LinkController;
-use crate::source::{queue_label, states_from_wire};
+use crate::group_names::queue_label;
+use crate::source::states_from_wire;
 use crate::stored::Stream;
 
 /// How long one round reads letters.

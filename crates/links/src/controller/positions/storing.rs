@@ -15,11 +15,12 @@ use crate::concurrently::concurrently;
 use crate::controller::LinkController;
 use crate::controller::following::takes_name;
 use crate::facts::GroupProblem;
+use crate::group_names::{HIDDEN_OUTPUT, group_name, label};
 use crate::rules::outputs::{Ends, Snapshot};
 use crate::rules::positions::{OwnPositions, capped, capped_queue, changed, changed_queue, copy_mode, raise_to_start};
 use crate::rules::queues::QueuePair;
 use crate::rules::roles::OWN_GROUPS_MAX;
-use crate::source::{HIDDEN_OUTPUT, group_name, label, outputs_among, queue_of};
+use crate::source::{outputs_among, queue_of};
 use crate::stored::Stream;
 
 const LEADER_IS_SILENT: &str = "the leader of a partition here does not answer";

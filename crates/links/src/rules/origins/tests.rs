@@ -55,7 +55,9 @@ fn an_ended_origin_is_planned_once() {
 #[test]
 fn a_merge_in_one_direction_takes_no_ended_origin() {
     let centre = stream(SURVIVOR, &[merge_of("eu", LOST)], &[]);
-    assert_eq!(followed(&replacement(), &centre), merge_of("us", SURVIVOR));
+    let mut merge = followed(&replacement(), &centre);
+    assert!(std::mem::take(&mut merge.shortfall).contains("run `links merge` for it in `us` too"));
+    assert_eq!(merge, merge_of("us", SURVIVOR));
 }
 
 #[test]

@@ -418,5 +418,5 @@ tests:
           - exp_labels: {severity: warning, link: eu, kind: switch}
             exp_annotations:
               summary: A failover to this cluster would not work.
-              description: The link eu is not ready for a switch.
+              description: "The link eu is not ready for a switch: its readiness is 0."
               runbook_url: docs/alerts.md#liftbridgefailovernotready

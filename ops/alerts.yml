@@ -252,5 +252,5 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A failover to this cluster would not work.
-          description: "The link {{ $labels.link }} is not ready for a {{ $labels.kind }}."
+          description: "The link {{ $labels.link }} is not ready for a {{ $labels.kind }}: its readiness is {{ $value }}."
           runbook_url: docs/alerts.md#liftbridgefailovernotready

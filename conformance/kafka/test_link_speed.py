@@ -171,7 +171,7 @@ def test_a_thousand_streams_switch_with_their_groups(watched, cleanup, tmp_path,
     advance_each_stream(eu, 2)
 
     began = time.monotonic()
-    us.admin("links", "switch", "--link", "eu")
+    us.admin("links", "switch", "*", "--link", "eu")
     seconds = time.monotonic() - began
 
     record_property("a switch of 1,000 streams with 1,000 groups", f"{seconds:.1f} s")

@@ -99,7 +99,13 @@ def test_the_commands_of_the_manual_work_with_tls_and_rules(new_server, tmp_path
     us.admin("links", "mirror", "eu", "orders*")
     wait_for_state(us, "copying")
     us.admin("links", "switch", "orders")
-    assert "mirrors us/orders" in eu.try_admin(*trusting, "publish", "orders", "refused").stderr
+
+    def refusal():
+        return eu.try_admin(*trusting, "publish", "orders", "refused").stderr
+
+    # The former source says "try again" until it has seen that the switch was not given up.
+    wait_until(lambda: "a switch moves the writers" not in refusal(), "the end of the switch")
+    assert "mirrors us/orders" in refusal()
     us.admin("publish", "orders", "b", "--ack", "all")
     wait_until(lambda: eu.values("orders") == ["a", "b"], "the copy back")
     for own, other in [(us, "eu"), (eu, "us")]:

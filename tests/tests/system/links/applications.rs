@@ -29,7 +29,7 @@ async fn one_stream_that_cannot_switch_refuses_all_before_any_is_demoted() {
     let (eu, us) = mirrored_with(&["orders-old"]).await;
     eu.run("streams delete orders-old --yes").await;
     eu.run("streams create orders-old").await;
-    for line in ["links switch orders* --dry-run", "links switch --link eu", "links switch orders* --force"] {
+    for line in ["links switch orders* --dry-run", "links switch * --link eu", "links switch orders* --force"] {
         us.assert_refuses(line, "nothing was switched. `orders-old`: its source is gone").await;
     }
     assert_eq!(us.run("links switch orders --dry-run").await, "orders  would become writable here\n");
@@ -47,11 +47,11 @@ async fn one_stream_that_does_not_finish_opens_all_sources_again_and_the_command
     eu.until_output("subscribe results --isolation read_uncommitted --values", "open").await;
     // The repeated command shortens the wait of this one.
     us.client.links().change("*", LinkChange::Switch(Duration::from_hours(1))).await.unwrap();
-    us.assert_refuses("links switch --link eu --within 2s", "0 of 2 streams are writable here").await;
+    us.assert_refuses("links switch * --link eu --within 2s", "0 of 2 streams are writable here").await;
     eu.publish("orders", "a").await;
     transaction.commit().await.unwrap();
     for _ in 0..2 {
-        assert_eq!(us.run("links switch --link eu").await, "orders  is writable here\nresults  is writable here\n");
+        assert_eq!(us.run("links switch * --link eu").await, "orders  is writable here\nresults  is writable here\n");
     }
 }
 

@@ -23,9 +23,8 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 pub(crate) struct Scope {
     /// The name of a stream here; `*` stands for any text. The streams that its queues and transactional jobs need come
     /// along.
-    #[arg(required_unless_present = "link")]
-    streams: Option<String>,
-    /// Only the mirrors of this link. Without a name, all of them.
+    streams: String,
+    /// Only the mirrors of this link.
     #[arg(long, value_name = "LINK", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     link: Option<String>,
     /// Take no other streams along, and let the queues go on in the other cluster.
@@ -37,10 +36,6 @@ pub(crate) struct Scope {
 }
 
 impl Scope {
-    fn pattern(&self) -> &str {
-        self.streams.as_deref().unwrap_or("*")
-    }
-
     pub(super) fn failover(&self, kind: FailoverKind) -> Failover {
         let mut failover = Failover::new(kind);
         failover.link.clone_from(&self.link);
@@ -56,9 +51,9 @@ pub(super) async fn switch(
     within: Duration,
 ) -> Result<LinkChanged, Failure> {
     if scope.dry_run {
-        return Ok(links.plan_failover(scope.pattern(), &switch).await?);
+        return Ok(links.plan_failover(&scope.streams, &switch).await?);
     }
-    let begun = links.change(scope.pattern(), LinkChange::Failover(switch)).await?;
+    let begun = links.change(&scope.streams, LinkChange::Failover(switch)).await?;
     note!("{}", text(&begun));
     until_writable(links, begun, within.saturating_add(TIMEOUT)).await
 }
@@ -70,12 +65,12 @@ pub(super) async fn take_over(
     confirmation: ConfirmationArguments,
 ) -> Result<LinkChanged, Failure> {
     let takeover = scope.failover(FailoverKind::Takeover(skip_offsets));
-    let plan = links.plan_failover(scope.pattern(), &takeover).await?;
+    let plan = links.plan_failover(&scope.streams, &takeover).await?;
     if scope.dry_run {
         return Ok(plan);
     }
     confirmation.confirm_after(&text(&plan), "take these streams over")?;
-    let begun = links.change(scope.pattern(), LinkChange::Failover(takeover)).await?;
+    let begun = links.change(&scope.streams, LinkChange::Failover(takeover)).await?;
     until_writable(links, begun, TIMEOUT).await
 }
 

@@ -17,6 +17,7 @@ use crate::facts::Outcome;
 use crate::group_names::{group_name, label, queue_label};
 use crate::rules::applications::StreamUsers;
 use crate::rules::roles::OWN_GROUPS_MAX;
+use crate::rules::switches::is_switching;
 use crate::source::{positions_from_wire, positions_request, queue_of};
 use crate::stored::{Link, Stream};
 
@@ -153,7 +154,7 @@ impl Links {
         terms: &FailoverTerms,
     ) -> Result<(), LinkError> {
         let source = match terms.kind {
-            Some(Kind::SwitchWithinMs(_)) => self.ask_for_switch(linked, terms).await?,
+            Some(Kind::SwitchWithinMs(_)) => self.ask_for_switch(linked, pattern, terms).await?,
             _ => None,
         };
         let readers = self.moving_readers(plan, linked, source.as_ref()).await;
@@ -192,6 +193,7 @@ impl Links {
     async fn ask_for_switch(
         &self,
         linked: &LinkedStreams,
+        pattern: &str,
         terms: &FailoverTerms,
     ) -> Result<Option<SourceAnswers>, LinkError> {
         let Some(source) = linked.streams.iter().find_map(|it| it.stored.mirrored.as_ref()) else { return Ok(None) };
@@ -202,8 +204,9 @@ impl Links {
         let request = DescribeSourceRequest { patterns, cluster_id: self.broker.cluster_id(), ..Default::default() };
         let description = remote.describe(request).await?;
         let positions = remote.ask(|server| server.positions(positions_request(names))).await?;
-        // The plan would lack the streams that those groups need.
-        if !positions.failure.is_empty() && !terms.is_forced {
+        // The plan would lack the streams that those groups need. But a switch that waits for them can be shortened.
+        let is_repeated = linked.streams.iter().any(|it| is_switching(&it.stored) && matches_name(pattern, it.name()));
+        if !positions.failure.is_empty() && !terms.is_forced && !is_repeated {
             return Err(LinkError::unavailable(format_args!("{:.256}", positions.failure)));
         }
         let groups = positions.groups.into_iter().filter_map(positions_from_wire).collect();

@@ -140,8 +140,9 @@ impl PositionSync {
         // With `--only`, the dead letter stream may stay behind, and its replays may never arrive.
         let awaits_replays = is_in_grace || !switch.is_forced() && groups.iter().any(|group| moves(group));
         self.first_problem(&groups, |problem| match problem {
-            GroupProblem::NotStored { .. } if is_in_grace => true,
-            GroupProblem::OutputBehind { stored_answer, .. } => *stored_answer < final_answer,
+            // A group with an output that has no mirror may also wait for one that has.
+            GroupProblem::NotStored { .. } | GroupProblem::OutputNotCopied { .. } if is_in_grace => true,
+            GroupProblem::OutputBehind { stored_answer, .. } => *stored_answer < final_answer && !has_waited_enough,
             GroupProblem::ReplaysBehind => awaits_replays,
             other => needs_force(other) && !switch.is_forced(),
         })

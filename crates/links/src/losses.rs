@@ -95,7 +95,7 @@ impl Links {
         let mut partitions = BTreeSet::new();
         let mut questions = Vec::new();
         for mirror in mirrors {
-            partitions.extend(mirror.agreed.numbered_partitions().map(|(id, _)| (mirror.agreed.id, id)));
+            partitions.extend(mirror.partition_keys());
             questions.push(self.source_with_ends(mirror));
         }
         let (own_ends, sources) = join(self.local().committed(partitions), join_all(questions)).await;

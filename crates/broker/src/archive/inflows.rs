@@ -94,7 +94,8 @@ impl Node {
 
     /// Gives mounted streams the pointers of their clusters' newest catalogues.
     async fn follow_mounts(self: &Arc<Self>) -> Result<(), ArchiveCallError> {
-        let (archives, mut newest) = (self.replicas.archive.archives(), BTreeMap::new());
+        let archives = self.replicas.archive.archives();
+        let mut newest = BTreeMap::new();
         for (stream, inflow) in self.inflows() {
             let Inflow::Mount(archive, source) = inflow else { continue };
             if let std::collections::btree_map::Entry::Vacant(unread) = newest.entry(archive) {

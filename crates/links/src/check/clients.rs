@@ -11,6 +11,7 @@ use super::LinkCheck;
 use super::findings::{Finding, Verdict};
 use crate::access::{LinkedResources, SourceAccess, SourceSurvey, is_link, is_renamed};
 use crate::facts::fact;
+use crate::group_names::queue_label;
 
 impl LinkCheck<'_> {
     pub(super) async fn access_findings(&self, survey: &SourceSurvey) -> Result<Vec<Finding>, LinkError> {
@@ -98,7 +99,7 @@ impl LinkCheck<'_> {
                 format!("`acl add {} --allow {action} --stream {}`", shell_word(owner.name()), shell_word(stream))
             }));
             let text = format!("queue `{}`: {reason}. All its rights: {}", queue.name, commands.join(", "));
-            let group = format!("queue/{}", queue.name);
+            let group = queue_label(queue.name.as_str());
             findings
                 .push(Finding::new(LinkFact { group, ..fact("queue-owner-lacks-right", text) }, Verdict::NOT_READY));
         }

@@ -30,7 +30,7 @@ impl Links {
         let streams = Vec::from_iter(described.iter().map(|it| self.stream(&it.name)));
         let mut partitions = BTreeSet::new();
         for stream in streams.iter().flatten() {
-            partitions.extend(stream.agreed.numbered_partitions().map(|(id, _)| (stream.agreed.id, id)));
+            partitions.extend(stream.partition_keys());
         }
         let committed = self.local().committed(partitions).await;
 

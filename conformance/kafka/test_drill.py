@@ -127,8 +127,6 @@ def take_over_and_go_back(shop, front, eu, us):
     shop.wait_for_progress()
     eu.kill()
     recent = shop.sent() - done_before
-    # Such a message may be a stray whose ack was lost. Its producer sends it to `us` too.
-    in_doubt = recent - {it.value for it in shop.acknowledged()}
 
     [taking_over] = steps_under("Take over: the source is gone")
     runbook.follow(taking_over)
@@ -146,6 +144,7 @@ def take_over_and_go_back(shop, front, eu, us):
     eu.come_back()
     looking, returning_strays, switching_back = steps_under("The way back")
     wait_until_copying(eu)
+    wait_until(lambda: set(log) <= set(orders_in(eu)), "the first orders after the takeover")
     runbook.follow(looking + returning_strays)
     # The runbook leaves this decision to the operator. The jobs make these results again.
     eu.admin("links", "strays", "orders.results", "--discard", "--yes")
@@ -154,7 +153,7 @@ def take_over_and_go_back(shop, front, eu, us):
     shop.pause()
     log = orders_in(eu)
     assert {it.value for it in log} == shop.sent()
-    assert repeated(it.value for it in log) <= in_doubt
+    assert not repeated(it.value for it in log)
     shop.check_readers(log, may_repeat=recent - strays)
     shop.check_results(eu, log, may_repeat=recent - strays)
     shop.check_invoices(eu)
@@ -188,5 +187,3 @@ def test_running_clients_pass_ten_switches_a_takeover_and_the_way_back(new_serve
     take_over_and_go_back(shop, front, eu, us)
     check_the_copy(eu, us)
     record_property("orders in the drill", len(shop.sent()))
-    repeated = sum(it.dropped_acks for it in shop.clients("queue"))
-    assert repeated == 0, f"{repeated} jobs ran twice, because franz-go dropped their acks when it joined again"

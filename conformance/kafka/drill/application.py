@@ -17,8 +17,6 @@ Each line of the output has a role, and then one of these events:
     failed VALUE WHY
     got PARTITION OFFSET VALUE    a job says so after its commit
     committed PARTITION OFFSET
-    dropped PARTITION OFFSET VALUE
-                                  franz-go has not sent the ack of this job, so the queue must deliver it again
     error WHY                     the client goes on
     reopened WHY                  a job has replaced its producer
     ended WHY                     the client would need a restart
@@ -56,7 +54,6 @@ class Client:
     records: list[Record] = field(default_factory=list)
     committed: dict[int, int] = field(default_factory=dict)
     got_after_commit: list[Record] = field(default_factory=list)
-    dropped_acks: int = 0
     failures: list[str] = field(default_factory=list)
     last_error: str = ""
     is_paused: bool = False
@@ -73,9 +70,6 @@ class Client:
                 self.records.append(record)
                 if record.offset < self.committed.get(record.partition, 0):
                     self.got_after_commit.append(record)
-            case "dropped":
-                self.records.remove(Record(int(words[0]), int(words[1]), words[2]))
-                self.dropped_acks += 1
             case "committed":
                 self.committed[int(words[0])] = int(words[1])
             case "error" | "reopened":

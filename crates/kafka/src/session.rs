@@ -5,7 +5,7 @@ mod sasl;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use futures_util::future::OptionFuture;
 use liftbridge_auth::{AccessMode, Action, Authorized, Limit, Resource};
@@ -67,6 +67,8 @@ pub(crate) struct Client {
     pub(crate) latest_moves: Mutex<LatestMoves>,
     pub(crate) fetch_session: FetchSession,
     pub(crate) fetches_ahead: FetchesAhead,
+    /// Whether the last heartbeat of a share group was refused to make the client send its topics again.
+    pub(crate) was_asked_for_topics: AtomicBool,
     /// When a fetch was last answered with a follower to read from.
     pub(crate) sent_away_at: Option<tokio::time::Instant>,
     /// Tells it from other clients in the cache of the archive, and among share sessions.
@@ -176,6 +178,7 @@ impl Session {
             latest_moves: Mutex::default(),
             sent_away_at: None,
             fetches_ahead: FetchesAhead::new(&self.context.broker),
+            was_asked_for_topics: AtomicBool::new(false),
             fixed_epoch: self.fixed_epoch,
             fetch_session: FetchSession::new(&self.context.fetch_sessions),
             caller,

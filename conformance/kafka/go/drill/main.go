@@ -5,14 +5,11 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"log"
 	"os"
-	"sync/atomic"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 )
@@ -164,15 +161,10 @@ func readInGroup(role string, own ...kgo.Opt) {
 	}
 }
 
-// After a move, franz-go may fetch jobs before it has joined the group again. The join resets its share session, and
-// it never sends the acks of those jobs.
 func work(role string) {
-	var hasDroppedAcks [partitions]atomic.Bool
 	noteAcks := kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
 		for _, it := range results {
-			if errors.Is(it.Err, kerr.InvalidShareSessionEpoch) {
-				hasDroppedAcks[it.Partition].Store(true)
-			} else if it.Err != nil {
+			if it.Err != nil {
 				fmt.Println(role, "error", it.Err)
 			}
 		}
@@ -188,14 +180,6 @@ func work(role string) {
 		}
 		if err := client.FlushAcks(ctx); err != nil {
 			fmt.Println(role, "error", err)
-		}
-		for _, it := range records {
-			if hasDroppedAcks[it.Partition].Load() {
-				fmt.Println(role, "dropped", it.Partition, it.Offset, string(it.Value))
-			}
-		}
-		for partition := range partitions {
-			hasDroppedAcks[partition].Store(false)
 		}
 	}
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use liftbridge_auth::{Action, Resource};
@@ -23,6 +24,7 @@ use crate::failure::Failure;
 use crate::group_configs::SHARE_TIMES;
 use crate::session::Client;
 use crate::share_groups::{AssignedTopic, Heartbeat};
+use crate::topic_ids::TopicRole;
 
 pub(super) const GROUP_TYPE: &str = "share";
 const JOIN_EPOCH: i32 = 0;
@@ -94,7 +96,7 @@ async fn apply_heartbeat(
             share_groups.members.lock().leave(&group, &id)?;
             return Ok(Response { member_id: Some(id), member_epoch: epoch, ..Response::default() });
         }
-        _ => Some(share_groups.members.lock().member(&group, &id, epoch, Instant::now())?.beat.clone()),
+        _ => recognize_member(client, queue.as_deref(), &id, epoch, named.as_deref())?,
     };
     let names_topics = named.is_some();
     let rack_id = rack_id.or_else(|| before.as_ref()?.rack_id.clone());
@@ -134,6 +136,38 @@ async fn apply_heartbeat(
             .then(|| Assignment { topic_partitions: assigned.into_iter().map(topic).collect() }),
         ..Response::default()
     })
+}
+
+/// Returns the last heartbeat of a member. `None` for one that may have joined in the other cluster of a link.
+///
+/// Such a member is admitted as it is. It has fetched here before its first heartbeat, and franz-go would drop the acks
+/// of those records if it had to join again.
+fn recognize_member(
+    client: &Client,
+    queue: Option<&Queue>,
+    id: &str,
+    epoch: i32,
+    topics: Option<&[String]>,
+) -> Result<Option<Heartbeat>, ErrorCode> {
+    let queue = queue.ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
+    let was_asked = client.was_asked_for_topics.swap(false, Ordering::Relaxed);
+    let error = match client.context.share_groups.members.lock().member(queue.name.as_str(), id, epoch, Instant::now())
+    {
+        Ok(member) => return Ok(Some(member.beat.clone())),
+        Err(error) => error,
+    };
+    if queue.streams.values().all(|stream| client.context.topic_ids.role(stream.stream_id) == TopicRole::Local) {
+        return Err(error);
+    }
+    match topics {
+        Some(_) => Ok(None),
+        None if was_asked => Err(error),
+        None => {
+            // A client leaves out what has not changed, but sends all fields again after an error.
+            client.was_asked_for_topics.store(true, Ordering::Relaxed);
+            Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
+        }
+    }
 }
 
 pub(super) async fn describe(client: &Client, request: describe::Request, _version: i16) -> describe::Response {

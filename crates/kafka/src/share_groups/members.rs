@@ -100,9 +100,12 @@ impl Members {
         let group = self.groups.entry(group.to_owned()).or_default();
         let before = group.members.remove(id);
         let (present, previous_epoch) = match before {
-            Some(before) if epoch > 0 && before.beat.assigned == beat.assigned => (before.epoch, before.previous_epoch),
+            Some(before) if (1..=before.epoch).contains(&epoch) && before.beat.assigned == beat.assigned => {
+                (before.epoch, before.previous_epoch)
+            }
             _ => {
-                group.epoch = group.epoch.checked_add(1).unwrap_or(1);
+                // A member may bring its epoch from another cluster, and that must not fall.
+                group.epoch = group.epoch.max(epoch).checked_add(1).unwrap_or(1);
                 (group.epoch, epoch)
             }
         };

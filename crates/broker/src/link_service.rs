@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use liftbridge_metadata_raft::CataloguedStream;
-use liftbridge_types::{LinkedStream, Offset, PartitionId, StreamId, StreamSettings};
+use liftbridge_types::{LinkedStream, Offset, PartitionId, StreamId, StreamName, StreamSettings};
 
 /// The links on this server.
 pub trait LinkService: Send + Sync {
@@ -33,8 +33,9 @@ pub trait LinkService: Send + Sync {
     /// The streams that are mirrors, or have been.
     fn mirrored_streams(&self) -> Vec<MirroredStream>;
 
-    /// The high watermark in the source of a mirror that is led here. `None` unless it is in contact and has caught up.
-    fn source_end(&self, stream: StreamId, partition: PartitionId) -> Option<Offset>;
+    /// Asks the source of a mirror for the highest offset with which a consumer can come from there. `None` if that is
+    /// unknown.
+    fn source_end(&self, mirror: StreamName, partition: PartitionId) -> BoxFuture<'_, Option<Offset>>;
 
     /// Whether a link leads to this cluster.
     fn has_link_to(&self, cluster_id: &str) -> bool;

@@ -37,15 +37,6 @@ pub(crate) struct StatusEntry {
 }
 
 impl LocalStatus {
-    /// See [`liftbridge_broker::LinkService::source_end`].
-    pub(crate) fn source_end(&self, stream: StreamId, source_partition: u32) -> Option<Offset> {
-        // All fetchers of a mirror have one identity.
-        let (first, _) =
-            self.fetchers.range(FetcherKey { stream, identity: i64::MIN, source_partition: 0 }..).next()?;
-        let stats = self.fetchers.get(&FetcherKey { stream, identity: first.identity, source_partition })?.lock();
-        (stats.is_in_step() && stats.has_caught_up()).then_some(stats.source_end)
-    }
-
     /// The partitions of these mirrors that copy now.
     pub(crate) fn in_sync_partitions(&self, mirrors: &BTreeSet<u64>) -> Vec<MirroredPartition> {
         let fetchers = self

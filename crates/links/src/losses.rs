@@ -2,17 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use liftbridge_broker::CommittedOffsets;
 use liftbridge_proto::v1::{Backlog, LinkFact, LinkedStreamStatus, SourceStream, StoredSource, StoredTakeover};
-use liftbridge_types::{Offset, PartitionId, StreamId, Timestamp};
+use liftbridge_types::{Offset, PartitionId, StreamId, StreamName, Timestamp};
+use tokio::time::sleep;
 
 use crate::Links;
 use crate::facts::fact;
 use crate::rules::backlogs::{self, LocalCopy};
 use crate::state::{State, format_time};
 use crate::stored::Stream;
+
+/// How long a source that is a mirror itself gets to copy what a consumer has read in the writable cluster.
+const CHAIN_LAG_MAX: Duration = Duration::from_secs(30);
 
 type LocalEnds = BTreeMap<(StreamId, PartitionId), CommittedOffsets>;
 
@@ -72,6 +77,8 @@ impl fmt::Display for Loss {
 
         match self.count() {
             0 => f.write_str("no message is missing")?,
+            1 if self.is_partial => f.write_str("at least 1 message is known to be missing")?,
+            1 => f.write_str("1 message is known to be missing")?,
             count if self.is_partial => write!(f, "at least {count} messages are known to be missing")?,
             count => write!(f, "{count} messages are known to be missing")?,
         }
@@ -101,12 +108,16 @@ impl Links {
         let (own_ends, sources) = join(self.local().committed(partitions), join_all(questions)).await;
 
         let rows = BTreeMap::from_iter(rows.iter().filter(|row| row.kind == "mirror").map(|row| (&*row.stream, row)));
-        let no_row = LinkedStreamStatus { state: State::Waiting.name().to_owned(), ..LinkedStreamStatus::default() };
+        let no_row = LinkedStreamStatus {
+            state: State::Waiting.name().to_owned(),
+            is_lag_partial: true,
+            ..LinkedStreamStatus::default()
+        };
         let mut facts = Vec::new();
         for (mirror, theirs) in mirrors.iter().zip(sources) {
             let row = rows.get(mirror.name()).copied().unwrap_or(&no_row);
             let mut loss = Loss::of_row(row);
-            let mut advice = "";
+            let mut advice = advice_without_answer(State::from_name(&row.state));
             if let Some(theirs) = &theirs {
                 let present = self.present_loss(mirror, theirs, &own_ends, State::from_name(&row.state));
                 if !present.is_partial || present.behind > loss.behind {
@@ -116,17 +127,34 @@ impl Links {
             }
             loss.missed = mirror.stored.mirrored.as_ref().map_or(0, |source| self.missed_messages(mirror, source));
 
-            let text = format!("{}  {}, {} s behind; {loss}{advice}", mirror.name(), row.state, row.lag_ms / 1000);
+            let lag_ms = known_lag_ms(row, self.local().now());
+            let lag = lag_ms.map_or_else(|| "an unknown time".to_owned(), |lag_ms| format!("{} s", lag_ms / 1000));
+            let text = format!("{}  {}, {lag} behind; {loss}{advice}", mirror.name(), row.state);
             facts.push(LinkFact {
                 stream: mirror.name().to_owned(),
                 state: row.state.clone(),
                 count: (!loss.is_unknown()).then(|| loss.count()),
-                lag_ms: Some(row.lag_ms),
+                lag_ms,
                 time: loss.as_of.map(Timestamp::as_nanos),
                 ..fact("would-take-over", text)
             });
         }
         facts
+    }
+
+    /// See [`liftbridge_broker::LinkService::source_end`].
+    pub(crate) async fn end_in_source(&self, mirror: StreamName, partition: PartitionId) -> Option<Offset> {
+        let mirror = self.stream(mirror.as_str())?;
+        let mut theirs = self.source_with_ends(&mirror).await?;
+        if self.is_chained(&theirs) {
+            sleep(CHAIN_LAG_MAX).await;
+            theirs = self.source_with_ends(&mirror).await?;
+        }
+        // An older release tells no ends, and its consumers have to restart anyway.
+        if theirs.identity != mirror.stored.identity || theirs.first_stream.is_none() {
+            return Some(Offset::ZERO);
+        }
+        theirs.ends.get(&partition.get()).map(|ends| Offset::new(ends.high_watermark))
     }
 
     async fn source_with_ends(&self, mirror: &Stream) -> Option<SourceStream> {
@@ -197,6 +225,23 @@ impl Links {
 /// How many partitions of `source` have a fetcher in this cluster.
 pub(crate) fn copied_partitions(stream: &Stream, source: &StoredSource) -> usize {
     if stream.stored.mirrored.is_some() { stream.agreed.partitions.len() } else { source.targets.len() }
+}
+
+/// A server measures the lag only since it leads the partition, and the last contact may have been long before.
+fn known_lag_ms(row: &LinkedStreamStatus, now: Timestamp) -> Option<u64> {
+    if !row.is_lag_partial {
+        return Some(row.lag_ms);
+    }
+    let without_contact = now.since(Timestamp::from_nanos(row.lag_as_of?));
+    Some(row.lag_ms.max(u64::try_from(without_contact.as_millis()).ok()?))
+}
+
+/// A source that refuses the link's login tells nothing about its streams, but it is not gone.
+fn advice_without_answer(state: State) -> &'static str {
+    match state {
+        State::Refused => ". The source may be alive, and take publishers: `links status` says why the copy is refused",
+        _ => "",
+    }
 }
 
 /// A takeover is for a source that is gone. While that answers, another step usually loses less.

@@ -13,7 +13,7 @@ use liftbridge_metadata_raft::CataloguedStream;
 use liftbridge_proto::v1::stored_stream::Handover;
 use liftbridge_proto::v1::{LinkAnswer, LinkFact, LinkQuestion, LinkedStreamStatus, StoredSource};
 use liftbridge_types::internal_streams::SCHEMAS;
-use liftbridge_types::{LinkedStream, Offset, PartitionId, StreamId, StreamSettings};
+use liftbridge_types::{LinkedStream, Offset, PartitionId, StreamName, StreamSettings};
 use prost::Message;
 
 use crate::Links;
@@ -364,8 +364,8 @@ impl LinkService for Links {
         self.stream(SCHEMAS.name).is_some_and(|stream| stream.stored.skips_ids)
     }
 
-    fn source_end(&self, stream: StreamId, partition: PartitionId) -> Option<Offset> {
-        self.local_status.lock().source_end(stream, partition.get())
+    fn source_end(&self, mirror: StreamName, partition: PartitionId) -> BoxFuture<'_, Option<Offset>> {
+        Box::pin(self.end_in_source(mirror, partition))
     }
 
     fn mirrored_streams(&self) -> Vec<MirroredStream> {

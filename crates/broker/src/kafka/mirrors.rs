@@ -25,8 +25,9 @@ impl KafkaCalls<'_> {
     }
 
     /// See [`LinkService::source_end`](crate::LinkService::source_end).
-    pub fn source_end(self, stream: StreamId, partition: PartitionId) -> Option<Offset> {
-        self.node.link_service()?.source_end(stream, partition)
+    pub async fn source_end(self, stream: StreamId, partition: PartitionId) -> Option<Offset> {
+        let name = self.stream_by_id(stream)?.name.clone();
+        self.node.link_service()?.source_end(name, partition).await
     }
 
     /// Whether all servers of the cluster know that the clients of such streams move.

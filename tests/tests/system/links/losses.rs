@@ -66,6 +66,7 @@ async fn without_contact_the_loss_is_unknown() {
 
     let us = us.killed_and_started().await;
     assert!(us.run("links status").await.contains("unknown"));
+    assert!(question(&us).await.text.contains("an unknown time behind"));
     for fact in [question(&us).await, take_over(&us).await] {
         assert!(fact.count.is_none() && fact.text.contains("unknown"), "{fact:?}");
     }

@@ -16,7 +16,9 @@ from server import DEADLINE, run, wait_until
 from sites import Proxy, link, wait_for_state
 
 GAP = 1 << 24
+COORDINATOR_LOAD_IN_PROGRESS = 14
 NOT_ENOUGH_REPLICAS = 19
+UNKNOWN_MEMBER_ID = 25
 POLICY_VIOLATION = 44
 OUT_OF_ORDER_SEQUENCE_NUMBER = 45
 
@@ -158,9 +160,8 @@ def test_a_consumer_of_a_mirror_that_begins_anew_is_out_of_range(pair, cleanup):
     assert reader.poll(20).value() == b"first"
 
 
-@pytest.mark.full
-def test_an_offset_that_the_source_lacks_too_is_out_of_range_in_the_end(pair, cleanup):
-    assert strict_reader(cleanup, pair.us, 1000).poll(DEADLINE).error().name() == "_AUTO_OFFSET_RESET"
+def test_an_offset_that_the_source_lacks_too_is_out_of_range(pair, cleanup):
+    assert strict_reader(cleanup, pair.us, 1000).poll(20).error().name() == "_AUTO_OFFSET_RESET"
 
 
 @pytest.mark.parametrize("moves", ["before the takeover", "before new messages", "last"])
@@ -281,3 +282,51 @@ def test_a_takeover_excuses_one_hole_in_the_sequences_and_no_duplicate(pair):
     pair.take_over()
     assert [send(pair.us, it) for it in [0, 5, 5, 9, 6]] == [0, 0, 0, OUT_OF_ORDER_SEQUENCE_NUMBER, 0]
     assert values(pair.us, "orders") == numbered([0, 5, 6])
+
+
+def test_a_stray_that_its_producer_has_sent_again_is_not_published(pair):
+    def send(server, producer, sequence, value):
+        assert code_of_batch(server, value, producer_id=producer, epoch=0, sequence=sequence) == 0
+
+    pair.cut_after(0)
+    send(pair.eu, 7, 0, b"acknowledged")
+    send(pair.eu, 7, 1, b"in doubt")
+    send(pair.eu, 8, 0, b"of one producer")
+    pair.take_over()
+    send(pair.us, 7, 1, b"in doubt")
+    send(pair.us, 8, 0, b"of another with its id")
+    pair.way_to_eu.lead_to(pair.eu.grpc)
+    strays = [b"acknowledged", b"of one producer"]
+    new = [b"in doubt", b"of another with its id"]
+    wait_until(lambda: values(pair.eu, "orders") == strays + new, "each message once")
+    pair.eu.admin("links", "strays", "orders", "--publish")
+    assert values(pair.us, "orders") == new + strays
+
+
+def test_a_member_of_a_share_group_moves_without_joining_again(pair, cleanup):
+    pair.eu.admin("queues", "create", "billing", "--streams", "orders")
+    pair.us.admin("links", "switch", "orders")
+    connection = cleanup.enter_context(closing(Connection(pair.us.address)))
+
+    def heartbeat(member, epoch, topics=None):
+        fields = {"member_id": member, "member_epoch": epoch, "subscribed_topic_names": topics}
+        return connection.call("ShareGroupHeartbeat", 1, group_id="billing", **fields)
+
+    connection.call("FindCoordinator", 3, key="billing", key_type=0)
+    wait_until(lambda: heartbeat("local", 0, ["orders"]).error_code == 0, "the coordinator")
+    assert [heartbeat("stubborn", 40).error_code for _ in range(2)] == [COORDINATOR_LOAD_IN_PROGRESS, UNKNOWN_MEMBER_ID]
+    assert heartbeat("moved", 40).error_code == COORDINATOR_LOAD_IN_PROGRESS
+    admitted = heartbeat("moved", 40, ["orders"])
+    assert admitted.member_epoch == 41
+    assert [it.partitions for it in admitted.assignment.topic_partitions] == [[0]]
+    assert heartbeat("moved", 41).error_code == 0
+
+
+def test_a_mirror_follows_delete_records_if_it_is_asked_to(pair):
+    pair.us.admin("links", "mirror", "eu", "orders", "--follow-deletes")
+    produce(pair.eu, "orders", numbered(range(5)))
+    wait_until(lambda: values(pair.us, "orders") == numbered(range(5)), "the copy")
+    topics = [{"name": "orders", "partitions": [{"partition_index": 0, "offset": 3}]}]
+    with closing(Connection(pair.eu.address)) as connection:
+        connection.call("DeleteRecords", 1, topics=topics, timeout_ms=10_000)
+    wait_until(lambda: values(pair.us, "orders") == numbered([3, 4]), "the deletion")

@@ -7,6 +7,7 @@ mod local_writes;
 mod merge_check;
 mod merging;
 mod mirroring;
+mod resent;
 mod takeover;
 
 use std::convert::Infallible;

@@ -138,6 +138,36 @@ impl PartitionState {
         }
     }
 
+    /// Takes these offsets off the list of strays. Returns those that were on it.
+    pub(crate) fn remove_strays(&mut self, offsets: Range<u64>) -> Vec<Range<Offset>> {
+        let mut removed = Vec::new();
+        for listed in std::mem::take(&mut self.stored.strays) {
+            let start = listed.start.max(offsets.start);
+            let end = listed.end.min(offsets.end);
+            if start < end {
+                removed.push(Offset::new(start)..Offset::new(end));
+                self.stored.strays.push(PartitionSpan { end: start, ..listed });
+                self.stored.strays.push(PartitionSpan { start: end, ..listed });
+            } else {
+                self.stored.strays.push(listed);
+            }
+        }
+        self.stored.strays.retain(|it| it.start < it.end);
+        removed
+    }
+
+    /// Hides offsets from readers. The parts of one range of strays become one entry, however many there are.
+    pub(crate) fn hide(&mut self, mut ranges: Vec<Range<Offset>>) {
+        ranges.append(&mut self.hidden);
+        ranges.sort_by_key(|range| range.start);
+        for range in ranges {
+            match self.hidden.last_mut() {
+                Some(last) if range.start <= last.end => last.end = last.end.max(range.end),
+                _ => self.hidden.push(range),
+            }
+        }
+    }
+
     /// Keeps only the strays that lie in a gap. The others are ordinary messages of this log's own history.
     pub(crate) fn keep_strays_in_gaps(&mut self) {
         self.keep_hidden_in_gaps();
@@ -313,5 +343,23 @@ impl Links {
             }
         }
         Err(LinkError::Stale)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn strays_are_hidden_in_any_order_and_no_other_offset_is() {
+        let offsets = |start, end| Offset::new(start)..Offset::new(end);
+        let mut state = PartitionState::default();
+        state.stored.strays = vec![span(PartitionId::default(), &offsets(10, 20))];
+        for range in [18..25, 12..14, 0..13, 30..40] {
+            let removed = state.remove_strays(range);
+            state.hide(removed);
+        }
+        assert_eq!(state.hidden, [offsets(10, 14), offsets(18, 20)]);
+        assert_eq!(state.stored.strays, [span(PartitionId::default(), &offsets(14, 18))]);
     }
 }

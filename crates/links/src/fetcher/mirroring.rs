@@ -8,6 +8,7 @@ use liftbridge_commitlog::{Batch, EncodedBatch};
 use liftbridge_proto::v1::{CopyMark, CopyPiece, CopyStop, CopyWant, Gap, Gaps};
 use liftbridge_types::{Offset, Timestamp};
 
+use super::resent::LastStrays;
 use super::{Fetcher, FetcherMode, invalid_batch, not_stored, stable_end, verified_batches};
 use crate::copy_call::{ReceivedPiece, Slot};
 use crate::deletes::Deletion;
@@ -27,9 +28,10 @@ impl Fetcher {
         if end == Offset::ZERO {
             end = Offset::new(first.piece.start);
         }
+        let mut strays = self.last_strays(led, end).await?;
         loop {
             let round = self.round(first, &mut slot).await?;
-            slot = self.wait_until_stored(slot, self.mirror_round(led, &round.pieces, &mut end)).await?;
+            slot = self.wait_until_stored(slot, self.mirror_round(led, &round.pieces, &mut end, &mut strays)).await?;
             if let (FetcherMode::Switch { generation }, Some(last)) = (self.assignment.mode, round.pieces.last()) {
                 self.check_switch(&last.piece, generation).await?;
             }
@@ -65,7 +67,9 @@ impl Fetcher {
         led: &LedPartition,
         pieces: &[ReceivedPiece],
         end: &mut Offset,
+        strays: &mut LastStrays,
     ) -> Result<(), CopyStatus> {
+        let mut resent = Vec::new();
         let mut pending = Vec::new();
         let bytes_max = self.message_bytes_max();
         for received in pieces {
@@ -78,10 +82,12 @@ impl Fetcher {
                 self.store(&mut pending).await?;
                 self.skip_lost(led, *end..next, self.deleted_before(&received.piece)).await?;
             }
+            resent.extend(batches.iter().filter_map(|batch| strays.take_same_as(batch)));
             pending.push((received, batches));
             *end = next;
         }
-        self.store(&mut pending).await
+        self.store(&mut pending).await?;
+        self.hide_resent(&resent).await
     }
 
     /// Has the source compare its log with this one, and opens the copy at `end`.

@@ -7,8 +7,8 @@ use liftbridge_auth::Authorized;
 use liftbridge_broker::{Fetch, FetchGoal, Isolation, LinkError, StartPosition};
 use liftbridge_commitlog::{Batch, Record};
 use liftbridge_proto::v1::{LinkFact, PartitionSpan, ReturnStraysRequest};
+use liftbridge_types::PartitionId;
 use liftbridge_types::internal_streams::SCHEMAS;
-use liftbridge_types::{Offset, PartitionId};
 use tokio::time::{Instant, sleep};
 
 use super::{add_fate, invalid, unreadable};
@@ -75,13 +75,10 @@ impl Links {
         // Running servers have applied the registry's records. One that restarts must come to the same state.
         let hides = stream.name() != SCHEMAS.name && self.local().check_failover_level().is_ok();
         let saving = self.update_partition_state(stream, partition, |state| {
-            for listed in state.stored.strays.iter_mut().filter(|it| it.end == range.end && it.start < next) {
-                if hides {
-                    add_range(&mut state.hidden, Offset::new(listed.start)..Offset::new(next));
-                }
-                listed.start = next;
+            let removed = state.remove_strays(range.start..next);
+            if hides {
+                state.hide(removed);
             }
-            state.stored.strays.retain(|it| it.start < it.end);
         });
         saving.await
     }
@@ -135,14 +132,6 @@ impl Links {
         };
         self.remote(&link).ask(|it| it.return_strays(request)).await?;
         Ok(())
-    }
-}
-
-/// The parts of one range of strays become one entry, however many there are.
-fn add_range(ranges: &mut Vec<Range<Offset>>, added: Range<Offset>) {
-    match ranges.iter_mut().find(|range| range.end == added.start) {
-        Some(before) => before.end = added.end,
-        None => ranges.push(added),
     }
 }
 

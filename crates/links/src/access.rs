@@ -100,7 +100,8 @@ impl Links {
         let remote = self.remote(link);
         let sources = streams.iter().flat_map(|stream| stream.sources_in(&link.stored.cluster_id));
         let names = Vec::from_iter(sources.map(|source| source.stream.clone()));
-        let request = DescribeSourceRequest { patterns: names.clone(), asks_about_schemas: true, ..Default::default() };
+        let patterns = names.iter().cloned().chain([SCHEMAS.name.to_owned()]).collect();
+        let request = DescribeSourceRequest { patterns, asks_about_schemas: true, ..Default::default() };
         let description = remote.describe(request).await?;
         let positions = remote.ask(|it| it.positions(positions_request(names))).await?;
         Ok(SourceSurvey { description, positions })

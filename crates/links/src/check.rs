@@ -137,6 +137,7 @@ impl LinkCheck<'_> {
         let (of_plan, of_source) = join(self.plan_findings().boxed(), self.source_findings().boxed()).await;
         findings.extend(of_plan);
         findings.extend(of_source);
+        findings.extend(self.pattern_finding());
         findings.extend(self.queue_owner_findings().await);
         Report { link, verdict: Verdict::worst_of(&findings), findings }
     }

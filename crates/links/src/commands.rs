@@ -103,7 +103,7 @@ impl Links {
             Change::ResumeQueues(_) => {
                 gather(&streams, concurrently(streams.iter().map(|it| self.resume_queues(it))).await)?
             }
-            Change::Rejoin(_) => self.rejoin_all(&streams).await?,
+            Change::Rejoin(_) => self.rejoin_all(&streams, selection).await?,
             Change::Accept(_) => {
                 gather(&streams, concurrently(streams.iter().map(|it| self.accept(it, selection))).await)?
             }

@@ -316,3 +316,7 @@ impl Cause<'_> {
         }
     }
 }
+
+pub(crate) fn about_registry(kind: &str, text: &str) -> LinkFact {
+    LinkFact { stream: SCHEMAS.name.to_owned(), ..fact(kind, format_args!("{}  {text}", SCHEMAS.name)) }
+}

@@ -1,5 +1,7 @@
 //! `links rejoin`: a stream gives way to the cluster that has taken it over.
 
+mod registry;
+
 use std::collections::BTreeMap;
 
 use liftbridge_broker::LinkError;
@@ -7,7 +9,7 @@ use liftbridge_proto::v1::{DescribeSourceRequest, SourceStream};
 use liftbridge_types::internal_streams::SCHEMAS;
 
 use crate::Links;
-use crate::commands::{CommandResult, gather};
+use crate::commands::{CommandResult, Selection, gather};
 use crate::concurrently::concurrently;
 use crate::facts::{LinkedNames, Outcome};
 use crate::rules::roles;
@@ -30,7 +32,7 @@ struct RemoteStreams<'a> {
 impl Links {
     /// Makes each stream the mirror of the linked cluster that has taken it over last. It deletes nothing: the fetchers
     /// then list as strays what only the logs here have.
-    pub(crate) async fn rejoin_all(&self, streams: &[Stream]) -> CommandResult {
+    pub(crate) async fn rejoin_all(&self, streams: &[Stream], selection: Selection) -> CommandResult {
         let links = self.links();
         let answers = concurrently(links.iter().map(|link| self.all_streams_of(link))).await;
         let mut remote = RemoteStreams::default();
@@ -44,7 +46,13 @@ impl Links {
                 Err(error) => remote.failure = Some(error),
             }
         }
-        gather(streams, concurrently(streams.iter().map(|stream| self.rejoin_one(stream, &remote))).await)
+        let mut facts =
+            gather(streams, concurrently(streams.iter().map(|stream| self.rejoin_one(stream, &remote))).await)?;
+        if streams.iter().any(|stream| stream.name() == SCHEMAS.name) {
+            let of_registry = self.rejoin_other_registry(&remote, selection).await;
+            facts.extend(of_registry.map_err(|error| error.about_stream(SCHEMAS.name))?);
+        }
+        Ok(facts)
     }
 
     async fn all_streams_of(&self, link: &Link) -> Result<Vec<SourceStream>, LinkError> {

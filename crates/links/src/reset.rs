@@ -8,14 +8,18 @@ use liftbridge_proto::v1::{
     DescribeSourceRequest, LinkFact, LinkPattern, SourceDescription, SourceStream, StoredSource, StoredStream,
 };
 use liftbridge_types::internal_streams::SCHEMAS;
+use liftbridge_types::{PartitionId, StreamId};
 use prost::Message;
 
 use crate::Links;
 use crate::commands::{CommandResult, RunMode, Selection, gather};
 use crate::concurrently::concurrently;
-use crate::controller::{MatchedStream, matching_pattern};
+use crate::controller::{MatchedStream, NewMirror, matching_pattern};
 use crate::facts::{Outcome, fact};
 use crate::stored::Stream;
+
+/// With this `since` in a pattern, what the source has removed so far does not count as missed.
+pub(crate) const SINCE_OF_RESET: i64 = i64::MAX;
 
 /// A mirror that may be reset, and what it is made of afterwards.
 struct Reset<'a> {
@@ -49,7 +53,8 @@ impl Links {
             return Err(LinkRefusal::ChangingWriter.because("a stream that is changing its writer cannot be deleted"));
         }
         if stream.name() == SCHEMAS.name {
-            // Older servers would take the new log for a damaged one.
+            // Older servers would take the new log for a damaged one. And between their deletion and creation, any
+            // request would create a writable registry, which gives out used ids.
             self.local().check_failover_level()?;
         }
 
@@ -64,9 +69,15 @@ impl Links {
         // never compared.
         if theirs.identity == stream.stored.identity {
             self.check_strays_known(stream)?;
+        } else if stream.name() == SCHEMAS.name && stream.stored.was_source {
+            self.check_strays_known(stream).map_err(|error| error.followed_by("Run `links rejoin __schemas`"))?;
         }
-        // With this `since`, what the source has removed before now does not count as missed.
-        let options = LinkPattern { since: i64::MAX, ..source.options.clone().unwrap_or_default() };
+
+        let mut options = LinkPattern { since: SINCE_OF_RESET, ..source.options.clone().unwrap_or_default() };
+        // A former source has older messages than the `--start` of a pattern that it has taken its options from.
+        if stream.stored.was_source {
+            options.start_time = source.start_time;
+        }
         Ok(Reset { stream, source, link: link.name, cluster, theirs, options })
     }
 
@@ -106,21 +117,26 @@ impl Links {
     }
 
     /// A source that began as a mirror with `--start`, or with a shorter retention, lacks the oldest messages here.
-    async fn history_at_stake(&self, Reset { stream, theirs, .. }: &Reset<'_>) -> Option<LinkFact> {
+    async fn history_at_stake(&self, Reset { stream, source, theirs, options, .. }: &Reset<'_>) -> Option<LinkFact> {
         let logs = self.local().committed(stream.partition_keys().collect()).await;
-        let mut count = 0;
-        for ((_, partition), log) in logs {
-            let Some(ends) = theirs.ends.get(&partition.get()) else { continue };
-            count += ends.start.min(log.message_end.get()).saturating_sub(log.start.get());
-        }
+        let older_in = |(id, partition): (StreamId, PartitionId)| {
+            // All messages of a partition that the source lacks are strays.
+            if partition.get() >= theirs.partitions {
+                return Some(0);
+            }
+            let log = logs.get(&(id, partition))?;
+            Some(theirs.ends.get(&partition.get())?.start.min(log.message_end.get()).saturating_sub(log.start.get()))
+        };
+        let starts_later = options.start_time > source.start_time;
+        let count: Option<u64> = if starts_later { None } else { stream.partition_keys().map(older_in).sum() };
+        let amount = match count {
+            Some(0) => return None,
+            Some(count) => format!("up to {count}"),
+            None => "an unknown number of".to_owned(),
+        };
         let name = stream.name();
-        let text =
-            format!("{name}  up to {count} messages from before the source's start would be lost: back it up first");
-        (count > 0).then(|| LinkFact {
-            stream: name.to_owned(),
-            count: Some(count),
-            ..fact("would-lose-history", text)
-        })
+        let text = format!("{name}  {amount} messages from before the new start would be lost: back it up first");
+        Some(LinkFact { stream: name.to_owned(), count, ..fact("would-lose-history", text) })
     }
 
     fn would_reset(&self, Reset { stream, link, .. }: &Reset<'_>) -> LinkFact {
@@ -139,22 +155,39 @@ impl Links {
     /// Returns what has become of its strays.
     async fn reset_mirror(&self, Reset { stream, cluster, theirs, options, .. }: &Reset<'_>) -> CommandResult {
         let name = stream.name();
+        let mut new = self.new_mirror(name, MatchedStream { cluster, stream: theirs, options })?;
         let facts = self.save_strays(stream).await?;
         // Saving takes time. A stream that was promoted meanwhile may have messages that no other cluster has.
-        if self.stream(name).is_none_or(|now| now.stored.mirrored.is_none() || now.stored.handover.is_some()) {
+        let is_same_mirror = |now: &Stream| {
+            now.agreed.id == stream.agreed.id
+                && now.stored.source_changes == stream.stored.source_changes
+                && now.stored.mirrored.is_some()
+                && now.stored.handover.is_none()
+        };
+        let Some(old) = self.stream(name).filter(is_same_mirror) else {
             return Err(LinkRefusal::ChangingWriter.because("it has begun to change its writer"));
-        }
+        };
+        // Otherwise a queue that has moved to the source would run its jobs here too.
+        new.stored.stopped_queues.clone_from(&old.stored.stopped_queues);
+        self.replace(&old, new).await?;
+        Ok(facts)
+    }
 
-        self.local().commit(Command::DeleteStream(DeleteStream { name: stream.agreed.name.clone() })).await?;
+    /// It takes one command, unless older servers do not know that.
+    async fn replace(&self, old: &Stream, NewMirror { stream, stored }: NewMirror) -> Result<(), LinkError> {
+        let value = stored.encode_to_vec().into();
+        if self.local().check_failover_level().is_ok() {
+            let entry = LinkEntry { version: old.version, value };
+            return self.local().commit(LinkCommand::Replace { stream, entry }).await;
+        }
+        self.local().commit(Command::DeleteStream(DeleteStream { name: old.agreed.name.clone() })).await?;
         // It is no failure if the controller has created the mirror first.
-        if let Err(error) = self.create_mirror(name, MatchedStream { cluster, stream: theirs, options }).await
-            && self.stream(name).is_none()
+        if let Err(error) = self.local().commit(LinkCommand::Create { stream, value }).await
+            && self.stream(old.name()).is_none()
         {
             return Err(error.followed_by("The mirror is deleted, and the link copies it anew once that is mended"));
         }
-        // Otherwise a queue that has moved to the source would run its jobs here too.
-        self.update_stream(name, |stored| stored.stopped_queues.clone_from(&stream.stored.stopped_queues)).await?;
-        Ok(facts)
+        Ok(())
     }
 
     /// Returns what has become of its strays.
@@ -170,9 +203,7 @@ impl Links {
         // This kind of count marks a new stream as the servers' own.
         stream.replicas = ReplicaCount::UpTo(old.agreed.replica_count.max(1));
         self.set_mirror(&mut stream.overrides, &stored);
-        // It takes one command. Between two, any request would create a writable registry, which gives out used ids.
-        let entry = LinkEntry { version: old.version, value: stored.encode_to_vec().into() };
-        self.local().commit(LinkCommand::Replace { stream, entry }).await?;
+        self.replace(old, NewMirror { stream, stored }).await?;
         Ok(facts)
     }
 }

@@ -108,6 +108,7 @@ impl Links {
         action: StrayAction,
         selection: Selection,
     ) -> CommandResult {
+        let unlinked = self.streams_in_the_way(streams).await;
         // A restored stream can have strays without being linked.
         let may_have_strays =
             |it: &Stream| it.version > 0 || !self.stray_ranges(it).is_empty() || self.saved_for(it).is_some();
@@ -142,10 +143,28 @@ impl Links {
             }
         }
         match failure {
-            None => Ok(facts),
+            None => Ok([facts, unlinked].concat()),
             Some(error) if action == StrayAction::List => Err(error),
             Some(error) => Err(with_progress(error, &facts, failed)),
         }
+    }
+
+    /// Names the streams that keep a mirror from being made, for example because both clusters have created one name
+    /// while they were apart. An operator who hears of no strays might delete such a stream.
+    async fn streams_in_the_way(&self, streams: &[Stream]) -> Vec<LinkFact> {
+        let unlinked = BTreeSet::from_iter(streams.iter().filter(|it| it.version == 0).map(Stream::name));
+        if unlinked.is_empty() {
+            return Vec::new();
+        }
+        let mut facts = Vec::new();
+        for row in self.status().await.into_iter().filter(|row| unlinked.contains(row.stream.as_str())) {
+            let text = format!(
+                "{}  is no mirror, so `{}` may lack all its messages: see `links status`",
+                row.stream, row.link
+            );
+            facts.push(LinkFact { stream: row.stream, link: row.link, ..fact("not-linked", text) });
+        }
+        facts
     }
 
     fn partitions_with_strays(&self, streams: &[&Stream]) -> BTreeSet<(StreamId, PartitionId)> {

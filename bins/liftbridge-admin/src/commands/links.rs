@@ -74,7 +74,7 @@ pub(crate) enum LinksCommand {
     Switch {
         #[command(flatten)]
         scope: failover::Scope,
-        /// Switch although a position, or a stream without a mirror, stays behind.
+        /// Switch although a position, the registry, or a stream without a mirror stays behind.
         #[arg(long)]
         force: bool,
         /// Give up after this time, and open the source again.

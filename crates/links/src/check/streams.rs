@@ -13,7 +13,8 @@ use super::LinkCheck;
 use super::findings::{Finding, Verdict};
 use crate::Links;
 use crate::facts::fact;
-use crate::failover::plan::{Effect, Plan, Problem};
+use crate::failover::plan::{Effect, Plan, Problem, registry_not_mirrored};
+use crate::reset::SINCE_OF_RESET;
 use crate::state::State;
 
 /// The default of `links switch --within`.
@@ -33,6 +34,18 @@ impl LinkCheck<'_> {
     pub(super) fn state_findings(&self) -> Vec<Finding> {
         let rows = self.rows.iter().filter(|row| row.link == self.link.name && row.kind != "source");
         rows.filter_map(|row| finding_of_row(row, self.terms.lag_max)).collect()
+    }
+
+    /// A former source gets its mirrors without a pattern, and so would not copy the streams that are created later.
+    pub(super) fn pattern_finding(&self) -> Option<Finding> {
+        let has_mirrors = self.streams.iter().any(|it| it.stored.mirrored.is_some() && it.name() != SCHEMAS.name);
+        let mut of_operator = self.link.stored.mirrors.iter().filter(|it| it.since != SINCE_OF_RESET);
+        if !has_mirrors || of_operator.any(|it| it.pattern != SCHEMAS.name) {
+            return None;
+        }
+        let link = &self.link.name;
+        let text = format!("new streams of the source get no mirror here: run `links mirror {link} PATTERN`");
+        Some(Finding::public(fact("no-pattern", text), Verdict::READY))
     }
 
     /// The plan of a switch has the problems of a takeover too, and those that only the source knows.
@@ -82,14 +95,14 @@ impl LinkCheck<'_> {
             let behind = LinkFact { state: row.state.clone(), ..fact("registry-behind", text) };
             return Some(Finding::public(behind, Verdict::NO_TAKEOVER));
         }
+        if self.links.shares_registry_with(source) {
+            return None;
+        }
         let mut sources = self.streams.iter().flat_map(|stream| stream.sources_in(&self.link.stored.cluster_id));
         let is_ignored = sources.all(|source| source.options.as_ref().is_some_and(|options| options.ignores_schemas));
-        let text = format!(
-            "the streams use the source's registry, which has no mirror here: run `links mirror {} __schemas`",
-            self.link.name
-        );
+
         let verdict = if is_ignored { Verdict::READY } else { Verdict::NOT_READY };
-        Some(Finding::public(fact("registry-not-mirrored", text), verdict))
+        Some(Finding::public(registry_not_mirrored(&self.link.name), verdict))
     }
 }
 
@@ -116,7 +129,7 @@ fn finding_of_row(row: &LinkedStreamStatus, lag_max: Duration) -> Option<Finding
 fn finding_of_problem(Problem { fact, effect }: Problem) -> Option<Finding> {
     let verdict = match (fact.kind.as_str(), effect) {
         // Other parts of the check have told that.
-        ("not-copying" | "groups-hidden", _) => return None,
+        ("not-copying" | "groups-hidden" | "registry-not-mirrored", _) => return None,
         ("positions-unknown", _) => Verdict::UNKNOWN,
         ("far-behind", _) => Verdict::NO_SWITCH,
         // After a switch, those letters can still be read in the former source. With a lost source they are gone.

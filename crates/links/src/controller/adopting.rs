@@ -30,6 +30,12 @@ pub(crate) struct MatchedStream<'a> {
     pub(crate) options: &'a LinkPattern,
 }
 
+/// A mirror that is yet to be created.
+pub(crate) struct NewMirror {
+    pub(crate) stream: CreateStream,
+    pub(crate) stored: StoredStream,
+}
+
 impl MatchedStream<'_> {
     /// The name here. In the text of `--as`, a `%` stands for the name in the source.
     pub(crate) fn local_name(&self) -> String {
@@ -76,6 +82,12 @@ fn bad_name(error: impl std::fmt::Display) -> LinkError {
 impl Links {
     /// Creates a mirror. Its name must be free.
     pub(crate) async fn create_mirror(&self, name: &str, matched: MatchedStream<'_>) -> Result<(), LinkError> {
+        let NewMirror { stream, stored } = self.new_mirror(name, matched)?;
+        self.local().commit(LinkCommand::Create { stream, value: stored.encode_to_vec().into() }).await
+    }
+
+    /// Fails if the stream does not fit this cluster. It changes nothing.
+    pub(crate) fn new_mirror(&self, name: &str, matched: MatchedStream<'_>) -> Result<NewMirror, LinkError> {
         let mut stream = self.new_stream(name, matched)?;
         stream.at = Timestamp::from_nanos(matched.stream.identity);
 
@@ -89,7 +101,7 @@ impl Links {
         };
         self.inherit_first_stream(name, &mut stored, matched.stream);
         self.set_mirror(&mut stream.overrides, &stored);
-        self.local().commit(LinkCommand::Create { stream, value: stored.encode_to_vec().into() }).await
+        Ok(NewMirror { stream, stored })
     }
 
     /// Makes a mirror of a stream that is here already: a restored copy, or the empty registry.
@@ -99,7 +111,7 @@ impl Links {
             let log = logs.values().next().ok_or_else(|| LinkError::unavailable("the registry has no leader"))?;
             // The ids that this registry has given out mean other schemas in the source.
             if log.visible_end.get() > 0 {
-                return Err(LinkRefusal::OtherRegistry.because("the registry of this cluster is not empty"));
+                return Err(LinkRefusal::OtherRegistry.because("the registry of this cluster is not empty. `links rejoin __schemas` lets it give way to the source's"));
             }
             own.stored.identity = matched.stream.identity;
             own.stored.generation = matched.stream.generation;

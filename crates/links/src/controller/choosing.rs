@@ -87,7 +87,8 @@ impl<'a> Chooser<'a> {
             None => self.loop_of_names(matched, kind).map_or(Verdict::New, Verdict::Skipped),
             Some(_) if kind == CopyKind::Merge => Verdict::New,
             Some(_) => Verdict::Blocked(
-                "another stream has its name here. Mirror it by its exact name with `--as`, or `--exclude` it".into(),
+                "another stream has its name here. Mirror it by its exact name with `--as`, or `--exclude` it. To make \
+                 one stream of both, see \"The way back\" in federation.md".into(),
             ),
         }
     }

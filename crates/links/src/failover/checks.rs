@@ -5,7 +5,9 @@ use std::fmt::Display;
 
 use liftbridge_broker::{LinkError, LinkRefusal};
 use liftbridge_proto::v1::failover_terms::Kind;
-use liftbridge_proto::v1::{FailoverTerms, LinkFact, LinkedStreamStatus, SourceStream};
+use liftbridge_proto::v1::{
+    DescribeSourceRequest, FailoverTerms, LinkFact, LinkedStreamStatus, SourceDescription, SourceStream,
+};
 use liftbridge_types::internal_streams::SCHEMAS;
 use liftbridge_types::matches_name;
 
@@ -16,7 +18,7 @@ use crate::controller::{MatchedStream, matching_pattern};
 use crate::facts::fact;
 use crate::rules::switches::is_switching;
 use crate::state::State;
-use crate::stored::{CopyKind, Stream};
+use crate::stored::{CopyKind, Link, Stream};
 
 /// The text of a refusal travels in a header.
 const LISTED_PROBLEMS_MAX: usize = 8;
@@ -208,12 +210,60 @@ impl Plan {
     }
 }
 
+impl Links {
+    /// Checks that the ids in the messages of these mirrors mean the same schemas here.
+    pub(super) async fn registry_problem(
+        &self,
+        mirrors: &[&Stream],
+        link: &Link,
+        terms: &FailoverTerms,
+    ) -> Result<Option<Problem>, LinkError> {
+        if self.stream(SCHEMAS.name).is_some_and(|registry| registry.version > 0) {
+            return Ok(None);
+        }
+        let sources = mirrors.iter().filter_map(|mirror| mirror.counterpart());
+        let checked = sources.filter(|source| source.options.as_ref().is_none_or(|options| !options.ignores_schemas));
+        let mut patterns = Vec::from_iter(checked.map(|source| source.stream.clone()));
+        if patterns.is_empty() {
+            return Ok(None);
+        }
+        patterns.push(SCHEMAS.name.to_owned());
+        let request = DescribeSourceRequest { patterns, asks_about_schemas: true, ..Default::default() };
+        let source = self.remote(link).describe(request).await?;
+        if source.uses_schemas != Some(true) || self.shares_registry_with(&source) {
+            return Ok(None);
+        }
+        // Streams that have left without their registry can come back without one.
+        let goes_back = mirrors.iter().all(|mirror| mirror.stored.was_source);
+        let is_separate = source.streams.iter().all(|it| it.name != SCHEMAS.name || it.generation == 0);
+        let effect = if terms.only_named || goes_back && is_separate { Effect::Warns } else { Effect::NeedsForce };
+        Ok(Some(Problem { fact: registry_not_mirrored(&link.name), effect }))
+    }
+
+    /// Whether the source mirrors the registry of this cluster. The request must have named `__schemas`.
+    pub(crate) fn shares_registry_with(&self, source: &SourceDescription) -> bool {
+        let own = self.stream(SCHEMAS.name).map(|registry| registry.stored.identity);
+        source.streams.iter().any(|theirs| Some(theirs.identity) == own)
+    }
+}
+
+pub(crate) fn registry_not_mirrored(link: &str) -> LinkFact {
+    let text = format!(
+        "the streams use the source's registry, which has no mirror here: mirror them with `--ignore-schemas`, or run \
+         `links mirror {link} __schemas`"
+    );
+    fact("registry-not-mirrored", text)
+}
+
 fn refusal_of(mirror: &Stream, theirs: Option<&SourceStream>) -> Option<Problem> {
     let refuse = |refusal: LinkRefusal, text| {
         Some(Problem::of_stream(mirror.name(), refusal.reason(), Effect::Refuses(refusal), text))
     };
     let Some(theirs) = theirs else {
-        return refuse(LinkRefusal::SourceGone, "its source is gone, or was created again: see `links status`");
+        return refuse(
+            LinkRefusal::SourceGone,
+            "its source is gone, was created again, or does not let the link read it: see `links status`",
+        );
     };
     if mirror.stored.handover.is_some() && !is_switching(&mirror.stored) {
         return refuse(LinkRefusal::ChangingWriter, "it is changing its writer already");

@@ -10,14 +10,13 @@ use liftbridge_types::internal_streams::SCHEMAS;
 use liftbridge_types::matches_name;
 use tokio::time::timeout;
 
-pub(crate) use super::checks::{Effect, Problem};
+pub(crate) use super::checks::{Effect, Problem, registry_not_mirrored};
 use crate::Links;
 use crate::controller::choosing::Chooser;
 use crate::facts::Outcome;
 use crate::group_names::{group_name, label, queue_label};
 use crate::rules::applications::StreamUsers;
 use crate::rules::roles::OWN_GROUPS_MAX;
-use crate::rules::switches::is_switching;
 use crate::source::{positions_from_wire, positions_request, queue_of};
 use crate::stored::{Link, Stream};
 
@@ -57,6 +56,8 @@ pub(super) struct SourceAnswers {
     pub(super) link: Link,
     pub(super) description: SourceDescription,
     groups: Vec<Positions>,
+    /// Why some groups are missing. It is empty if none is.
+    positions_failure: String,
     /// Whether the link lacks the right to see some groups.
     pub(super) has_hidden_groups: bool,
 }
@@ -154,7 +155,7 @@ impl Links {
         terms: &FailoverTerms,
     ) -> Result<(), LinkError> {
         let source = match terms.kind {
-            Some(Kind::SwitchWithinMs(_)) => self.ask_for_switch(linked, pattern, terms).await?,
+            Some(Kind::SwitchWithinMs(_)) => self.ask_for_switch(linked).await?,
             _ => None,
         };
         let readers = self.moving_readers(plan, linked, source.as_ref()).await;
@@ -179,7 +180,12 @@ impl Links {
         }
         let new = Vec::from_iter(mirrors.iter().filter(|it| source.is_none() || !plan.switching.contains(it.name())));
         if let Some(source) = source.filter(|_| !new.is_empty()) {
+            // The plan would lack the streams that those groups need.
+            if !source.positions_failure.is_empty() && !terms.is_forced {
+                return Err(LinkError::unavailable(format_args!("{:.256}", source.positions_failure)));
+            }
             plan.check_link(self, &new, &source);
+            plan.problems.extend(self.registry_problem(&new, &source.link, terms).await?);
             plan.check_sources(self, &new, linked, &source, terms);
             plan.check_unmirrored(linked, &source, pattern, &Chooser::new(self, &source.description));
         }
@@ -190,12 +196,7 @@ impl Links {
 
     /// Even giving a switch up needs an answer of the source, so a switch does not begin without one. `None` if no
     /// stream mirrors that cluster any more.
-    async fn ask_for_switch(
-        &self,
-        linked: &LinkedStreams,
-        pattern: &str,
-        terms: &FailoverTerms,
-    ) -> Result<Option<SourceAnswers>, LinkError> {
+    async fn ask_for_switch(&self, linked: &LinkedStreams) -> Result<Option<SourceAnswers>, LinkError> {
         let Some(source) = linked.streams.iter().find_map(|it| it.stored.mirrored.as_ref()) else { return Ok(None) };
         let link = self.link_to_source(source)?;
         let remote = self.remote(&link);
@@ -204,13 +205,15 @@ impl Links {
         let request = DescribeSourceRequest { patterns, cluster_id: self.broker.cluster_id(), ..Default::default() };
         let description = remote.describe(request).await?;
         let positions = remote.ask(|server| server.positions(positions_request(names))).await?;
-        // The plan would lack the streams that those groups need. But a switch that waits for them can be shortened.
-        let is_repeated = linked.streams.iter().any(|it| is_switching(&it.stored) && matches_name(pattern, it.name()));
-        if !positions.failure.is_empty() && !terms.is_forced && !is_repeated {
-            return Err(LinkError::unavailable(format_args!("{:.256}", positions.failure)));
-        }
+
         let groups = positions.groups.into_iter().filter_map(positions_from_wire).collect();
-        Ok(Some(SourceAnswers { link, description, groups, has_hidden_groups: positions.has_hidden_groups }))
+        Ok(Some(SourceAnswers {
+            link,
+            description,
+            groups,
+            positions_failure: positions.failure,
+            has_hidden_groups: positions.has_hidden_groups,
+        }))
     }
 
     /// The readers that the link copies. The source may have some that are not copied yet.

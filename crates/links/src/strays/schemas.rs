@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use liftbridge_auth::Authorized;
 use liftbridge_broker::{LinkError, LinkRefusal};
 use liftbridge_gate::Caller;
-use liftbridge_proto::v1::{LinkFact, ReturnStraysRequest};
+use liftbridge_proto::v1::ReturnStraysRequest;
 use liftbridge_schemas::{Change, Code, Entry, Registry, RegistryError, StrayVersion};
 use liftbridge_types::internal_streams::SCHEMAS;
 
 use super::{invalid, left};
 use crate::Links;
 use crate::commands::{CommandResult, Selection};
-use crate::facts::fact;
+use crate::facts::about_registry;
 use crate::stored::Stream;
 
 /// The most versions of one request, and its most bytes unless it has only one.
@@ -159,8 +159,4 @@ fn first_request(registry: &Registry, versions: &[Entry]) -> Vec<String> {
         schemas.push(json);
     }
     schemas
-}
-
-fn about_registry(kind: &str, text: &str) -> LinkFact {
-    LinkFact { stream: SCHEMAS.name.to_owned(), ..fact(kind, format_args!("{}  {text}", SCHEMAS.name)) }
 }

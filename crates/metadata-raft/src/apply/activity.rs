@@ -30,7 +30,10 @@ impl ClusterState {
     /// it in `of_consumer`.
     pub(crate) fn note_activity(&mut self, index: LogIndex, of_consumer: Option<Activity>, events: &[ClusterEvent]) {
         let Some(backlog) = &mut self.activity else { return };
-        let activity = of_consumer.or_else(|| events.iter().find_map(|event| activity_of(event, &self.streams)));
+        // A command has one activity. A stream that is replaced must not seem to be gone.
+        let created = events.iter().filter(|event| matches!(event, ClusterEvent::StreamCreated(_)));
+        let activity =
+            of_consumer.or_else(|| created.chain(events).find_map(|event| activity_of(event, &self.streams)));
         let reassigned = events.iter().filter_map(|event| match event {
             ClusterEvent::PartitionsReassigned(reassigned) => Some(reassigned),
             _ => None,

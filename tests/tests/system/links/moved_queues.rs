@@ -94,3 +94,17 @@ async fn a_former_source_of_level_18_keeps_its_outputs_its_hidden_strays_and_its
     site.run("links accept orders --resume-queues").await;
     site.finish("waiting").await;
 }
+
+#[tokio::test]
+async fn a_moved_queue_stays_stopped_when_its_stream_is_reset() {
+    let (eu, us) = mirrored("").await;
+    eu.link("us", &us).await;
+    eu.run("queues create billing --streams orders").await;
+    us.run("links switch orders").await;
+    us.publish("orders", "there").await;
+    eu.until_values("orders", "there").await;
+    eu.run("links reset orders --yes").await;
+    eu.until_values("orders", "there").await;
+    eu.until_output("queues describe billing", "has moved").await;
+    assert_delivers_nothing(&eu).await;
+}

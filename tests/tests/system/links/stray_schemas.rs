@@ -6,7 +6,8 @@ use liftbridge_tests::server::{Options, Server};
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::{Site, client_of, messages, run, until, until_state, values};
+use super::restores::Store;
+use super::{Site, client_of, messages, mirrored, run, until, until_state, values};
 
 /// Adds a version with one field to the subject of `orders`.
 async fn put(server: &Server, field: &str) {
@@ -96,4 +97,62 @@ async fn a_reset_of_the_registry_waits_until_the_source_takes_its_strays() {
     let eu = eu.killed_and_started().await;
     put(&eu.server, "last").await;
     us.until_output("schemas get orders-value", "last").await;
+}
+
+#[tokio::test]
+async fn a_restored_registry_gives_its_schemas_to_the_survivor_and_follows_it() {
+    let store = Store::new();
+    let (eu, us, new) = tokio::join!(store.start_site(), Site::start(), Site::start());
+    put(&eu.server, "first").await;
+    eu.run("streams create orders --schema-check full").await;
+    us.link("eu", &eu).await;
+    us.run("links mirror eu __schemas").await;
+    us.run("links mirror eu orders").await;
+    us.until_output("schemas get orders-value", "first").await;
+    us.until_state("orders", "copying").await;
+    eu.proxy.cut(true);
+    put(&eu.server, "stray").await;
+    eu.run(r#"publish orders {"stray":"old"} --encode --ack all"#).await;
+    eu.run("backup create monday").await;
+    us.run("links takeover * --yes").await;
+    put(&us.server, "later").await;
+    us.run(r#"publish orders {"later":"new"} --encode --ack all"#).await;
+
+    store.restore(&new, "--copy").await;
+    us.run("links remove eu").await;
+    us.link("eu", &new).await;
+    new.link("us", &us).await;
+    new.assert_refuses("links mirror us __schemas", "`links rejoin __schemas`").await;
+    assert!(new.run("links rejoin *").await.contains("`links rejoin __schemas`"));
+    new.assert_refuses("links switch *", "the source's registry, which has no mirror here").await;
+    assert!(new.run("links rejoin __schemas").await.contains("`links reset __schemas`"));
+    new.assert_refuses("links switch *", "nothing was switched. `__schemas`").await;
+    new.run("links reset __schemas --yes").await;
+    new.until_state("orders", "copying").await;
+    new.run("links strays * --publish").await;
+    new.until_output("links check", "run `links mirror us PATTERN`").await;
+    new.run("links switch *").await;
+
+    put(&new.server, "last").await;
+    new.run(r#"publish orders {"last":"back"} --encode --ack all"#).await;
+    for site in [&us, &new] {
+        let all = r#"{"later":"new"} {"stray":"old"} {"last":"back"}"#;
+        site.until_output("subscribe orders --decode --values", all).await;
+    }
+}
+
+#[tokio::test]
+async fn a_switch_waits_for_the_registry_and_a_registry_gives_up_no_id_unasked() {
+    let (eu, us) = mirrored("").await;
+    eu.link("us", &us).await;
+    put(&eu.server, "theirs").await;
+    put(&us.server, "ours").await;
+    us.assert_refuses("links switch orders", "the source's registry, which has no mirror here").await;
+
+    us.run("links rejoin __schemas").await;
+    us.assert_refuses("links reset __schemas --yes", "schema 1 of `orders-value`").await;
+    us.run("links strays __schemas --discard --yes").await;
+    us.run("links reset __schemas --yes").await;
+    us.until_output("schemas get orders-value", "theirs").await;
+    us.run("links switch orders").await;
 }

@@ -136,3 +136,24 @@ async fn the_strays_that_a_reset_has_saved_go_to_their_partitions() {
     eu.until_values("orders", "first").await;
     until(async || eu.run("links strays orders*").await, |said| said == "There are no strays.\n").await;
 }
+
+#[tokio::test]
+async fn a_name_that_both_clusters_have_created_is_reported_and_can_be_made_one_stream() {
+    let (eu, us) = tokio::join!(Site::start(), Site::start());
+    us.link("eu", &eu).await;
+    eu.link("us", &us).await;
+    for (site, value) in [(&eu, "old"), (&us, "new")] {
+        site.run("streams create orders").await;
+        site.publish("orders", value).await;
+    }
+    us.run("links mirror eu orders*").await;
+    eu.run("links mirror us orders*").await;
+    eu.until_output("links strays *", "orders is no mirror, so `us` may lack all its messages").await;
+
+    us.run("links merge eu orders").await;
+    us.until_values("orders", "new old").await;
+    us.run("links remove eu orders").await;
+    eu.run("streams delete orders --yes").await;
+    eu.until_values("orders", "new old").await;
+    eu.run("links switch orders").await;
+}

@@ -6,7 +6,7 @@ import random
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 
@@ -343,7 +343,15 @@ def test_an_archived_source_is_mirrored_whole_with_its_schemas(start_server, cle
     encode = serializer(eu.url, "AVRO")
     sent = produce(eu, "orders", [encode(ORDER | {"id": it}) for it in range(1000)], batch_num_messages=20)
     eu.admin("archive", "upload")
-    local_bytes = lambda: sum(it.stat().st_size for it in eu.partition_directory("orders").glob("*.log"))
+
+    def local_bytes():
+        total = 0
+        for file in eu.partition_directory("orders").glob("*.log"):
+            # The server deletes files meanwhile.
+            with suppress(FileNotFoundError):
+                total += file.stat().st_size
+        return total
+
     wait_until(lambda: local_bytes() * 10 < sum(len(it) for it in sent) * 2, "the deletion of archived files")
 
     link(us, "eu", [eu])

@@ -11,7 +11,8 @@ use liftbridge_types::{WrittenAddress, matches_name};
 
 use crate::Links;
 use crate::concurrently::concurrently;
-use crate::facts::Outcome;
+use crate::facts::{Outcome, fact};
+use crate::group_names::queue_label;
 use crate::rules::origins;
 use crate::source::PATTERNS_MAX;
 use crate::state::State;
@@ -236,6 +237,7 @@ impl Links {
             if linked.stored.merged.iter().any(is_removed) {
                 self.update_stream(stream, end_merges).await?;
                 facts.push(Outcome::MergeEnded { stream }.to_fact());
+                facts.extend(self.jobs_left_to(&before.name, stream));
             } else if linked.stored.mirrored.as_ref().is_some_and(is_removed) {
                 let outcome = if is_whole_link {
                     Outcome::MirrorWithoutLink { stream }
@@ -247,6 +249,23 @@ impl Links {
         }
         facts.push(Outcome::Removed { link: &before.name }.to_fact());
         Ok(facts)
+    }
+
+    /// Warns for each queue that leaves the merged jobs to their own cluster. Only that knows which of them are done.
+    fn jobs_left_to(&self, link: &str, stream: &str) -> Vec<LinkFact> {
+        let mut facts = Vec::new();
+        for queue in self.broker.queues().all() {
+            if queue.settings().is_local && queue.streams.contains_key(stream) {
+                let text = format!(
+                    "{stream}  the queue `{}` passes over the jobs of `{link}`. If that cluster is lost, no queue runs \
+                     its open jobs: see \"Rebuild a lost cluster\" in links.md",
+                    queue.name
+                );
+                let group = queue_label(queue.name.as_str());
+                facts.push(LinkFact { stream: stream.to_owned(), group, ..fact("jobs-left", text) });
+            }
+        }
+        facts
     }
 
     /// The answer also has the dead letter streams of those that fit the pattern.

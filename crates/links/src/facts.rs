@@ -205,7 +205,7 @@ impl fmt::Display for Outcome<'_> {
                 write!(f, "{}  comes along, so that new schemas can be registered", SCHEMAS.name)
             }
             Self::GroupMoves { group } => write!(f, "`{group}` goes on here at its copied position"),
-            Self::QueueMoves { queue } => write!(f, "The queue `{queue}` goes on here, and stops in the other cluster"),
+            Self::QueueMoves { queue } => write!(f, "The queue `{queue}` goes on here"),
             Self::QueueResumed { stream, queue } => write!(f, "{stream}  the queue `{queue}` delivers here again"),
             Self::TakeoverBegun { stream } => write!(f, "{stream}  is being taken over"),
             Self::SwitchBegun { stream } => write!(f, "{stream}  is being switched"),

@@ -239,7 +239,8 @@ fn known_lag_ms(row: &LinkedStreamStatus, now: Timestamp) -> Option<u64> {
 /// A source that refuses the link's login tells nothing about its streams, but it is not gone.
 fn advice_without_answer(state: State) -> &'static str {
     match state {
-        State::Refused => ". The source may be alive, and take publishers: `links status` says why the copy is refused",
+        // A running copy outlasts the password with which it began.
+        State::Refused | State::Copying => ". The source may be alive, and take publishers: see `links status`",
         _ => "",
     }
 }

@@ -20,6 +20,7 @@ pub(crate) use self::positions::{
 use crate::Links;
 use crate::rules::roles::LinkToCaller;
 use crate::rules::{origins, roles, settings};
+use crate::state::State;
 use crate::stored::{Stream, span};
 
 /// The most patterns with a `*` in one question. Each is held against each stream.
@@ -76,8 +77,15 @@ impl Links {
             schema_registry: self.local().schema_registry(),
             time: self.local().check_failover_level().is_ok().then(|| self.local().now().as_nanos()),
             streams,
-            lacks_link_to_caller: !request.cluster_id.is_empty() && self.link_to(&request.cluster_id).is_none(),
+            lacks_link_to_caller: !request.cluster_id.is_empty() && !self.can_copy_from(&request.cluster_id).await,
         })
+    }
+
+    /// With a link whose login is refused, a former source would get no copy of any message after a switch.
+    async fn can_copy_from(&self, cluster_id: &str) -> bool {
+        let Some(link) = self.link_to(cluster_id) else { return false };
+        let rows = Box::pin(self.rows()).await;
+        !rows.iter().any(|row| row.link == link.name && row.stream.is_empty() && row.state == State::Refused.name())
     }
 
     /// Describes these streams, and those for the dead letters and retries of their queues.

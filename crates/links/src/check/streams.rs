@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use liftbridge_broker::{LinkError, LinkRefusal};
+use liftbridge_gate::stream_of;
 use liftbridge_proto::v1::failover_terms::Kind;
 use liftbridge_proto::v1::{FailoverTerms, LinkFact, LinkedStreamStatus, SourceDescription, TakeoverTerms};
 use liftbridge_types::internal_streams::SCHEMAS;
@@ -23,9 +24,14 @@ const SWITCH_WITHIN_MS: u64 = 120_000;
 const OWN_REGISTRY: &str = "internal";
 
 impl Links {
-    /// Whether one of these streams needs the schemas in this cluster's `__schemas`.
+    /// Whether one of these streams may need the schemas in this cluster's `__schemas`.
     pub(crate) async fn uses_own_registry(&self, streams: &BTreeSet<String>) -> bool {
-        self.local().schema_registry() == OWN_REGISTRY && self.local().uses_schemas(streams).await
+        if self.local().schema_registry() != OWN_REGISTRY {
+            return false;
+        }
+        // Any stream may use a subject that is named after a record.
+        let subjects = self.local().subjects().await.unwrap_or_default();
+        subjects.iter().any(|subject| stream_of(subject) == subject) || self.local().uses_schemas(streams).await
     }
 }
 

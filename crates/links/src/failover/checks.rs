@@ -103,7 +103,9 @@ impl Plan {
             self.problems.push(Problem { fact: LinkFact { link: link.clone(), ..fact(kind, text) }, effect });
         };
         if source.description.lacks_link_to_caller {
-            let text = format!("A switch needs a link in each direction: run `links add` in `{link}`");
+            let text = format!(
+                "A switch needs a link in each direction: run `links add` in `{link}`, or see `links status` there"
+            );
             add(LinkRefusal::NoLink.reason(), Effect::Refuses(LinkRefusal::NoLink), text);
         }
         // With `--groups`, the operator wants only some of them.
@@ -117,7 +119,8 @@ impl Plan {
         if source.description.time.is_none() || links.local().check_failover_level().is_err() {
             let text = format!(
                 "This cluster or `{link}` has not finalized its upgrade, so streams may switch one by one: stop \
-                 transactional jobs and the workers of queues first"
+                 transactional jobs and the workers of queues first. Queues may go on in the former source, and its \
+                 producers may get an error that they do not retry"
             );
             add("older-release", Effect::Warns, text);
         }
@@ -155,7 +158,7 @@ impl Plan {
             let has_namesake = links.stream(name).is_some_and(|own| own.counterpart().is_none());
             let effect = if terms.only_named || has_namesake { Effect::Warns } else { Effect::NeedsForce };
             let remedy = if has_namesake {
-                "delete the stream of that name here to get them"
+                "deal with the letters in the stream of that name here, and delete it to get them"
             } else {
                 "the link needs `Subscribe` on it, and must not exclude it"
             };
@@ -249,7 +252,8 @@ impl Links {
 
 pub(crate) fn registry_not_mirrored(link: &str) -> LinkFact {
     let text = format!(
-        "the streams use the source's registry, which has no mirror here: mirror them with `--ignore-schemas`, or run \
+        "the streams may use the source's registry, which has no mirror here: mirror them with `--ignore-schemas`, \
+         or run \
          `links mirror {link} __schemas`"
     );
     fact("registry-not-mirrored", text)

@@ -141,3 +141,16 @@ async fn a_mirror_that_is_further_behind_than_allowed_is_not_ready() {
     us.until_output("links check --max-lag 100ms", "behind, and 100ms is allowed").await;
     us.run("links check --max-lag 1h").await;
 }
+
+#[tokio::test]
+async fn a_link_back_that_is_refused_is_as_good_as_none() {
+    let (eu, us) = mirrored("").await;
+    eu.link("us", &us).await;
+    until_kinds(&us, &[]).await;
+    // The link back now reaches the wrong cluster.
+    let other = Site::start().await;
+    us.proxy.set_target(other.server.grpc);
+    let eu = eu.killed_and_started().await;
+    eu.until_state("", "refused").await;
+    assert_eq!(until_kinds(&us, &["no-link"]).await["switch"], "not-ready");
+}

@@ -192,3 +192,14 @@ async fn a_merge_with_slow_checks_goes_on_in_steps_and_stores_each_message_once(
     let keys = |all: Vec<liftbridge_client::ReceivedMessage>| Vec::from_iter(all.into_iter().map(|it| it.key));
     assert_eq!(keys(merged), keys(messages(&source.client, "stream").await));
 }
+
+#[tokio::test]
+async fn the_end_of_a_merge_names_the_queues_that_leave_jobs_to_the_lost_cluster() {
+    let (eu, us) = tokio::join!(Site::start(), Site::start());
+    merge_all(&[&eu, &us], "", "").await;
+    us.run("queues create billing --streams stream --origin local").await;
+    us.run("queues create audit --streams stream").await;
+    eu.server.kill().await;
+    let said = us.run("links remove s0").await;
+    assert!(said.contains("the queue `billing` passes over the jobs of `s0`") && !said.contains("audit"), "{said}");
+}

@@ -156,3 +156,15 @@ async fn a_switch_waits_for_the_registry_and_a_registry_gives_up_no_id_unasked()
     us.until_output("schemas get orders-value", "theirs").await;
     us.run("links switch orders").await;
 }
+
+#[tokio::test]
+async fn a_subject_that_is_named_after_a_record_may_belong_to_any_stream() {
+    let (eu, us) = mirrored("").await;
+    eu.link("us", &us).await;
+    let file = eu.directory.path().join("order.avsc");
+    std::fs::write(&file, r#"{"type": "record", "name": "shop.Order", "fields": []}"#).unwrap();
+    eu.run(&format!("schemas put shop.Order {}", file.display())).await;
+    us.assert_refuses("links switch orders", "the source's registry, which has no mirror here").await;
+    us.run("links mirror eu orders --ignore-schemas").await;
+    us.run("links switch orders").await;
+}

@@ -237,7 +237,7 @@ impl Links {
             return Ok(None);
         }
         // Streams that have left without their registry can come back without one.
-        let goes_back = mirrors.iter().all(|mirror| mirror.stored.was_source);
+        let goes_back = mirrors.iter().any(|mirror| mirror.stored.was_source);
         let is_separate = source.streams.iter().all(|it| it.name != SCHEMAS.name || it.generation == 0);
         let effect = if terms.only_named || goes_back && is_separate { Effect::Warns } else { Effect::NeedsForce };
         Ok(Some(Problem { fact: registry_not_mirrored(&link.name), effect }))

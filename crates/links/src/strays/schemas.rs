@@ -39,7 +39,7 @@ impl Links {
         };
 
         let names = BTreeSet::from_iter(streams.iter().map(|stream| stream.name().to_owned()));
-        if names.contains(SCHEMAS.name) || selection == Selection::Pattern && self.local().uses_schemas(&names).await {
+        if names.contains(SCHEMAS.name) || selection == Selection::Pattern && self.uses_own_registry(&names).await {
             return Err(error
                 .about_stream(SCHEMAS.name)
                 .followed_by("The schemas go first, so no messages were published"));

@@ -13,7 +13,7 @@ from clients import SteadyProducer, code_of, commit, committed, config, consumer
 from confluent_kafka import KafkaException, Producer, TopicPartition
 from raw_requests import Connection, batch
 from server import DEADLINE, run, wait_until
-from sites import Proxy, link, wait_for_state
+from sites import Proxy, link, status, wait_for_state
 
 GAP = 1 << 24
 COORDINATOR_LOAD_IN_PROGRESS = 14
@@ -330,3 +330,24 @@ def test_a_mirror_follows_delete_records_if_it_is_asked_to(pair):
     with closing(Connection(pair.eu.address)) as connection:
         connection.call("DeleteRecords", 1, topics=topics, timeout_ms=10_000)
     wait_until(lambda: values(pair.us, "orders") == numbered([3, 4]), "the deletion")
+
+
+def test_of_two_mirrors_that_switch_at_once_only_one_becomes_writable(pair, start_server):
+    asia = start_server()
+    link(asia, "eu", [pair.eu])
+    link(pair.eu, "asia", [asia])
+    asia.admin("links", "mirror", "eu", "orders")
+    wait_for_state(asia, "copying")
+    with ThreadPoolExecutor() as pool:
+        # A member that is behind its copied position keeps the switch of `asia` from demoting the source.
+        with closing(consumer(asia)) as member:
+            member.subscribe(["orders"])
+            commit(pair.eu, "readers", "orders", 0)
+            produce(pair.eu, "orders", [b"first"])
+            expect(member, [b"first"])
+            commit(pair.eu, "readers", "orders", 1)
+            pool.submit(asia.admin, "links", "switch", "orders")
+            wait_until(lambda: b"the switch waits" in asia.admin("links", "status"), "the waiting switch")
+            pair.us.admin("links", "switch", "orders")
+        wait_until(lambda: status(asia)[0]["state"] != "switching", "the end of the switch")
+    assert [status(it)[0]["state"] == "writable" for it in [pair.us, asia]] == [True, False]

@@ -125,9 +125,13 @@ impl LinkController {
         switch: &Switch<'_>,
         entries: &mut StatusEntries,
     ) -> Result<(), CopyStatus> {
+        // A final end does not say for which cluster the source was demoted. Two mirrors can switch in one generation,
+        // and the source agrees to only one of them.
+        let demoted = &self.progress_of(switch).demoted;
+        let has_agreed = switch.streams.iter().all(|stream| demoted.contains(&stream.agreed.id));
         let waits_for = match switch.step {
-            Step::Demote => self.demote_sources(switch).await?,
-            Step::Finish => self.finish_switch(switch).await?,
+            Step::Finish if has_agreed => self.finish_switch(switch).await?,
+            Step::Demote | Step::Finish => self.demote_sources(switch).await?,
             Step::Wait | Step::GiveUp(_) | Step::Follow(_) => None,
         };
         if let Some(cause) = &waits_for {

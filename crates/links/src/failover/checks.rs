@@ -104,7 +104,7 @@ impl Plan {
         };
         if source.description.lacks_link_to_caller {
             let text = format!(
-                "A switch needs a link in each direction: run `links add` in `{link}`, or see `links status` there"
+                "A switch needs a link in each direction: see `links status` in `{link}`, or run `links add` there"
             );
             add(LinkRefusal::NoLink.reason(), Effect::Refuses(LinkRefusal::NoLink), text);
         }

@@ -139,6 +139,8 @@ pub struct Follower {
     full: bool,
     /// The leader epoch that began with the latest unclean election.
     unclean_epoch: Option<LeaderEpoch>,
+    /// The offset at which all replicas begin, according to the metadata.
+    trimmed_to: Offset,
     /// Whether this follower has stopped because of a [`FollowerFault`].
     failed: bool,
 }
@@ -168,6 +170,7 @@ impl Follower {
             damaged: log.damaged,
             full,
             unclean_epoch: None,
+            trimmed_to: Offset::ZERO,
             failed: false,
         };
         follower.tell_position(effects);
@@ -178,6 +181,12 @@ impl Follower {
     #[must_use]
     pub fn after_unclean_election(self, unclean_epoch: Option<LeaderEpoch>) -> Self {
         Self { unclean_epoch, ..self }
+    }
+
+    /// Tells the follower where the metadata makes all replicas begin, see [`Assignment`](crate::Assignment).
+    #[must_use]
+    pub fn after_trim(self, trimmed_to: Offset) -> Self {
+        Self { trimmed_to, ..self }
     }
 
     /// The leader.
@@ -271,6 +280,11 @@ impl Follower {
     fn on_epoch_end(&mut self, asked: LogTail, answer: LogTail, effects: &mut Vec<FollowerEffect>) {
         if asked != self.history.tail() {
             // A late answer: the log has changed since the follower asked.
+            return;
+        }
+        if asked.begins_anew() && asked.end <= self.trimmed_to {
+            // A new mirror begins beyond the end of its log, and this replica has heard of that before its leader. The
+            // leader has lost nothing. It asks again when it begins there too.
             return;
         }
         let cut = self.history.cut(answer);

@@ -75,7 +75,8 @@ impl RoleHere {
                 let mut effects = Vec::new();
                 let leader_epoch = metadata.assignment.leader_epoch;
                 let follower = Follower::new(me, leader, leader_epoch, state, full, &mut effects)
-                    .after_unclean_election(metadata.assignment.unclean_epoch);
+                    .after_unclean_election(metadata.assignment.unclean_epoch)
+                    .after_trim(metadata.assignment.trimmed_to);
                 // At first, a follower only reports where its log ends.
                 context.send_messages(effects);
                 Self::Following(Box::new(follower))

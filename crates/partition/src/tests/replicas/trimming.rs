@@ -53,6 +53,20 @@ async fn a_replica_that_was_down_while_all_it_had_was_removed_goes_on_behind_tha
 }
 
 #[tokio::test]
+async fn followers_go_on_if_they_hear_of_a_start_beyond_the_end_before_their_leader() {
+    let mut replicas = replicas(3).await;
+    replicas.agree(|agreed| agreed.trimmed_to = Offset::new(100), &[1, 2]).await;
+    replicas.advance(A_MOMENT).await;
+    assert_eq!(starts(&replicas), [0, 100, 100]);
+    assert_eq!([1, 2].map(|number| replicas.partition(number).status().state), [RunState::Open, RunState::Open]);
+
+    replicas.agree(|_| {}, &[0, 1, 2]).await;
+    publish(&replicas, 0, &["a"]).await;
+    replicas.advance(A_MOMENT).await;
+    assert_eq!([0, 1, 2].map(|number| replicas.ends(number)), [(101, 101); 3]);
+}
+
+#[tokio::test]
 async fn a_paused_replica_removes_the_records_from_its_files_and_stays_paused() {
     let mut replicas = replicas(3).await;
     publish(&replicas, 0, &["a", "b", "c"]).await;

@@ -16,7 +16,7 @@ use crate::commands::{CommandResult, RunMode, Selection, gather};
 use crate::concurrently::concurrently;
 use crate::controller::{MatchedStream, NewMirror, matching_pattern};
 use crate::facts::{Outcome, fact};
-use crate::stored::Stream;
+use crate::stored::{ATTEMPTS_MAX, Stream};
 
 /// With this `since` in a pattern, what the source has removed so far does not count as missed.
 pub(crate) const SINCE_OF_RESET: i64 = i64::MAX;
@@ -155,27 +155,39 @@ impl Links {
     /// Returns what has become of its strays.
     async fn reset_mirror(&self, Reset { stream, cluster, theirs, options, .. }: &Reset<'_>) -> CommandResult {
         let name = stream.name();
-        let mut new = self.new_mirror(name, MatchedStream { cluster, stream: theirs, options })?;
+        let new = self.new_mirror(name, MatchedStream { cluster, stream: theirs, options })?;
         let facts = self.save_strays(stream).await?;
-        // Saving takes time. A stream that was promoted meanwhile may have messages that no other cluster has.
+        self.replace(stream, new).await?;
+        Ok(facts)
+    }
+
+    /// Tries again if the controller has changed the old mirror meanwhile. It does that when a reset adds a pattern.
+    async fn replace(&self, stream: &Stream, mut new: NewMirror) -> Result<(), LinkError> {
+        // Saving strays takes time. A stream that was promoted meanwhile may have messages that no other cluster has.
         let is_same_mirror = |now: &Stream| {
             now.agreed.id == stream.agreed.id
                 && now.stored.source_changes == stream.stored.source_changes
                 && now.stored.mirrored.is_some()
                 && now.stored.handover.is_none()
         };
-        let Some(old) = self.stream(name).filter(is_same_mirror) else {
-            return Err(LinkRefusal::ChangingWriter.because("it has begun to change its writer"));
-        };
-        // Otherwise a queue that has moved to the source would run its jobs here too.
-        new.stored.stopped_queues.clone_from(&old.stored.stopped_queues);
-        self.replace(&old, new).await?;
-        Ok(facts)
+        for _ in 0..ATTEMPTS_MAX {
+            let Some(old) = self.stream(stream.name()).filter(is_same_mirror) else {
+                return Err(LinkRefusal::ChangingWriter.because("it has begun to change its writer"));
+            };
+            // Otherwise a queue that has moved to the source would run its jobs here too.
+            new.stored.stopped_queues.clone_from(&old.stored.stopped_queues);
+            match self.try_replace(&old, &new).await {
+                Err(LinkError::Stale) => {}
+                replaced => return replaced,
+            }
+        }
+        Err(LinkError::Stale)
     }
 
     /// It takes one command, unless older servers do not know that.
-    async fn replace(&self, old: &Stream, NewMirror { stream, stored }: NewMirror) -> Result<(), LinkError> {
-        let value = stored.encode_to_vec().into();
+    async fn try_replace(&self, old: &Stream, new: &NewMirror) -> Result<(), LinkError> {
+        let stream = new.stream.clone();
+        let value = new.stored.encode_to_vec().into();
         if self.local().check_failover_level().is_ok() {
             let entry = LinkEntry { version: old.version, value };
             return self.local().commit(LinkCommand::Replace { stream, entry }).await;

@@ -14,7 +14,7 @@ use crate::Links;
 use crate::rules::{gaps, roles};
 
 /// How often a change is made anew because another one came first.
-const ATTEMPTS_MAX: usize = 8;
+pub(crate) const ATTEMPTS_MAX: usize = 8;
 
 /// A link as it was read from the metadata. A change holds only if `version` is still the present one.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -10,7 +10,7 @@ use liftbridge_proto::v1::{LinkFact, PartitionSpan};
 use liftbridge_types::{Header, MESSAGE_ID_HEADER, Offset, PartitionId};
 
 use super::moving::{Destination, id_prefix};
-use super::{StrayAction, StrayCommand, add_fate, invalid, left};
+use super::{StrayAction, StrayCommand, add_fate, invalid, left, unreadable};
 use crate::Links;
 use crate::commands::{CommandResult, Selection};
 use crate::facts::{StrayFate, fact};
@@ -26,10 +26,12 @@ const PARTITION_HEADER: &str = "Liftbridge-Stray-Partition";
 const OWN_ID_HEADER: &str = "Liftbridge-Stray-Id";
 
 impl Links {
-    /// Moves the strays to `NAME.strays`. Says how many those are, and which could not be read.
+    /// Moves the strays to `NAME.strays`. Says how many wait there, and which could not be read.
     pub(crate) async fn save_strays(&self, stream: &Stream) -> CommandResult {
         let mut facts = self.move_strays(stream, Destination::SideStream).await?;
-        let count: u64 = facts.extract_if(.., |it| it.kind == "strays-published").filter_map(|it| it.count).sum();
+        facts.retain(|it| it.kind != "strays-published");
+        // A client repeats a reset that has failed in passing. The operator must hear of what the first try has saved.
+        let count = self.saved_count(stream).await?;
         if count > 0 {
             let name = stream.name();
             let text = format!(
@@ -38,6 +40,14 @@ impl Links {
             facts.push(LinkFact { stream: name.to_owned(), count: Some(count), ..fact("strays-saved", text) });
         }
         Ok(facts)
+    }
+
+    async fn saved_count(&self, original: &Stream) -> Result<u64, LinkError> {
+        let saved = self.stream(&format!("{}.{SUFFIX}", original.name()));
+        let Some(saved) = saved.filter(|saved| self.saved_for(saved).is_some()) else { return Ok(0) };
+        let logs = self.local().committed([(saved.agreed.id, PartitionId::default())].into()).await;
+        let log = logs.values().next().ok_or_else(unreadable)?;
+        Ok(log.high_watermark.since(log.start))
     }
 
     pub(super) async fn save_records(

@@ -128,7 +128,11 @@ async fn the_strays_that_a_reset_has_saved_go_to_their_partitions() {
     take_over_and_rejoin(&eu, &us).await;
     eu.until_output("links strays orders", "orders/0 0 to 0 orders/1 0 to 0").await;
     assert!(eu.run("links strays * --publish").await.contains("2 strays are left, because the stream is compacted"));
-    assert!(eu.run("links reset orders --yes").await.contains("`links strays orders.strays --publish`"));
+    // After a passing failure, the client repeats the command by itself, and shows only the last answer.
+    for _ in 0..2 {
+        let said = eu.run("links reset orders --yes").await;
+        assert!(said.contains("2 strays are saved. Decide with `links strays orders.strays --publish`"), "{said}");
+    }
     assert!(eu.run("links strays orders* --publish").await.contains("orders.strays  2 strays are left"));
 
     assert_eq!(eu.run("links strays orders.strays --publish").await, "orders.strays/0  0 to 1 were published\n");

@@ -92,7 +92,7 @@ impl LinkCheck<'_> {
             return None;
         }
 
-        if self.links.stream(SCHEMAS.name).is_some_and(|registry| registry.version > 0) {
+        if self.links.has_linked_registry() {
             // However young a missing schema is, no message with it could be decoded. A switch waits for it.
             let is_behind = |row: &&LinkedStreamStatus| row.lag_messages > 0 || row.state != State::Copying.name();
             let row =

@@ -6,7 +6,7 @@ use liftbridge_broker::{LinkError, LinkRefusal};
 use liftbridge_metadata_raft::{Command, CreateStream, LinkCommand, ReplicaCount, decode_settings};
 use liftbridge_proto::v1::{LinkPattern, SourceDescription, SourceStream, StoredSource, StoredStream};
 use liftbridge_types::internal_streams::SCHEMAS;
-use liftbridge_types::{PartitionId, SchemaSettings, SettingOverrides, StreamName, Subject, Timestamp};
+use liftbridge_types::{SchemaSettings, SettingOverrides, StreamName, Subject, Timestamp};
 use prost::Message;
 
 use crate::Links;
@@ -107,11 +107,12 @@ impl Links {
     /// Makes a mirror of a stream that is here already: a restored copy, or the empty registry.
     pub(crate) async fn adopt_mirror(&self, mut own: Stream, matched: MatchedStream<'_>) -> Result<(), LinkError> {
         if own.name() == SCHEMAS.name && own.stored.identity != matched.stream.identity {
-            let logs = self.local().committed([(own.agreed.id, PartitionId::default())].into()).await;
-            let log = logs.values().next().ok_or_else(|| LinkError::unavailable("the registry has no leader"))?;
             // The ids that this registry has given out mean other schemas in the source.
-            if log.visible_end.get() > 0 {
-                return Err(LinkRefusal::OtherRegistry.because("the registry of this cluster is not empty. `links rejoin __schemas` lets it give way to the source's"));
+            if self.registry_log(&own).await?.visible_end.get() > 0 {
+                return Err(LinkRefusal::OtherRegistry.because(
+                    "the registry of this cluster is not empty. `links rejoin __schemas` lets it give way to the \
+                     source's",
+                ));
             }
             own.stored.identity = matched.stream.identity;
             own.stored.generation = matched.stream.generation;
@@ -274,10 +275,9 @@ impl Links {
     pub(crate) fn check_schemas(&self, theirs: &SettingOverrides, matched: MatchedStream<'_>) -> Result<(), LinkError> {
         let is_checked = theirs.topic_configs.iter().any(|(name, _)| SchemaSettings::has_config(name));
         let registry = self.local().schema_registry();
-        let is_mirrored = self.stream(SCHEMAS.name).is_some_and(|it| it.version > 0);
         if !is_checked
             || matched.options.ignores_schemas
-            || is_mirrored
+            || self.has_linked_registry()
             || registry.contains("://") && registry == matched.cluster.schema_registry
         {
             return Ok(());

@@ -221,7 +221,7 @@ impl Links {
         link: &Link,
         terms: &FailoverTerms,
     ) -> Result<Option<Problem>, LinkError> {
-        if self.stream(SCHEMAS.name).is_some_and(|registry| registry.version > 0) {
+        if self.has_linked_registry() {
             return Ok(None);
         }
         let sources = mirrors.iter().filter_map(|mirror| mirror.counterpart());
@@ -243,6 +243,11 @@ impl Links {
         Ok(Some(Problem { fact: registry_not_mirrored(&link.name), effect }))
     }
 
+    /// Whether the registry of this cluster is a mirror, or has been one.
+    pub(crate) fn has_linked_registry(&self) -> bool {
+        self.stream(SCHEMAS.name).is_some_and(|registry| registry.version > 0)
+    }
+
     /// Whether the source mirrors the registry of this cluster. The request must have named `__schemas`.
     pub(crate) fn shares_registry_with(&self, source: &SourceDescription) -> bool {
         let own = self.stream(SCHEMAS.name).map(|registry| registry.stored.identity);
@@ -253,8 +258,7 @@ impl Links {
 pub(crate) fn registry_not_mirrored(link: &str) -> LinkFact {
     let text = format!(
         "the streams may use the source's registry, which has no mirror here: mirror them with `--ignore-schemas`, \
-         or run \
-         `links mirror {link} __schemas`"
+         or run `links mirror {link} __schemas`"
     );
     fact("registry-not-mirrored", text)
 }

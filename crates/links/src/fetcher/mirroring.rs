@@ -188,7 +188,8 @@ impl Fetcher {
             return Ok(());
         }
 
-        // Only a source that this very switch has demoted can promise that no message follows. It sends a piece then.
+        // Only a source that was demoted in this generation can promise that no message follows. It sends a piece then.
+        // The controller checks that it was demoted for this cluster.
         if last.final_in != Some(generation) {
             if last.ends.is_some() {
                 return Ok(());

@@ -3,7 +3,7 @@
 //!
 //! All its records become strays. From there on, the way back is that of any former source.
 
-use liftbridge_broker::LinkError;
+use liftbridge_broker::{CommittedOffsets, LinkError};
 use liftbridge_types::PartitionId;
 use liftbridge_types::internal_streams::SCHEMAS;
 
@@ -62,10 +62,15 @@ impl Links {
         if let [only] = writable[..] { Some(only) } else { None }
     }
 
+    /// The offsets of the registry's only partition.
+    pub(crate) async fn registry_log(&self, registry: &Stream) -> Result<CommittedOffsets, LinkError> {
+        let logs = self.local().committed(registry.partition_keys().collect()).await;
+        logs.into_values().next().ok_or_else(|| LinkError::unavailable("the registry has no leader"))
+    }
+
     async fn list_all_as_strays(&self, registry: &Stream) -> Result<(), LinkError> {
         let partition = PartitionId::default();
-        let logs = self.local().committed(registry.partition_keys().collect()).await;
-        let log = logs.values().next().ok_or_else(|| LinkError::unavailable("the registry has no leader"))?;
+        let log = self.registry_log(registry).await?;
         let all = log.start..log.high_watermark;
         let saving = self.update_partition_state(registry, partition, |state| {
             state.stored.strays = if all.is_empty() { Vec::new() } else { vec![span(partition, &all)] };

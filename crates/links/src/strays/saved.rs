@@ -10,7 +10,7 @@ use liftbridge_proto::v1::{LinkFact, PartitionSpan};
 use liftbridge_types::{Header, MESSAGE_ID_HEADER, Offset, PartitionId};
 
 use super::moving::{Destination, id_prefix};
-use super::{StrayAction, StrayCommand, add_fate, invalid, left, unreadable};
+use super::{StrayAction, StrayCommand, add_fate, invalid, left};
 use crate::Links;
 use crate::commands::{CommandResult, Selection};
 use crate::facts::{StrayFate, fact};
@@ -31,23 +31,25 @@ impl Links {
         let mut facts = self.move_strays(stream, Destination::SideStream).await?;
         facts.retain(|it| it.kind != "strays-published");
         // A client repeats a reset that has failed in passing. The operator must hear of what the first try has saved.
-        let count = self.saved_count(stream).await?;
-        if count > 0 {
+        let count = self.saved_count(stream).await;
+        if count != Some(0) {
+            let amount = count.map_or_else(|| "an unknown number of".to_owned(), |count| count.to_string());
             let name = stream.name();
             let text = format!(
-                "{name}  {count} strays are saved. Decide with `links strays {name}.{SUFFIX} --publish` or `--discard`"
+                "{name}  {amount} strays are saved. Decide with `links strays {name}.{SUFFIX} --publish` or \
+                 `--discard`"
             );
-            facts.push(LinkFact { stream: name.to_owned(), count: Some(count), ..fact("strays-saved", text) });
+            facts.push(LinkFact { stream: name.to_owned(), count, ..fact("strays-saved", text) });
         }
         Ok(facts)
     }
 
-    async fn saved_count(&self, original: &Stream) -> Result<u64, LinkError> {
+    /// `None` if the leader of `NAME.strays` does not answer.
+    async fn saved_count(&self, original: &Stream) -> Option<u64> {
         let saved = self.stream(&format!("{}.{SUFFIX}", original.name()));
-        let Some(saved) = saved.filter(|saved| self.saved_for(saved).is_some()) else { return Ok(0) };
+        let Some(saved) = saved.filter(|saved| self.saved_for(saved).is_some()) else { return Some(0) };
         let logs = self.local().committed([(saved.agreed.id, PartitionId::default())].into()).await;
-        let log = logs.values().next().ok_or_else(unreadable)?;
-        Ok(log.high_watermark.since(log.start))
+        logs.values().next().map(|log| log.decided_end.since(log.start))
     }
 
     pub(super) async fn save_records(

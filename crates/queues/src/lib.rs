@@ -116,7 +116,7 @@ pub use dispatcher::{
 pub use encoding::Malformed;
 pub use error::QueueError;
 pub use liftbridge_coordinator::Millis;
-pub use log_slice::{Detail, LogSlice};
+pub use log_slice::{Detail, LogSlice, stored_due_time};
 pub use progress::Progress;
 pub use read_buffer::{ReadBuffer, TakeLimits};
 pub use replays::ReplayState;

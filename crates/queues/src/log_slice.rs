@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use liftbridge_commitlog::{Batch, BatchError, Codec, Content, kafka_time};
 use liftbridge_coordinator::Millis;
-use liftbridge_types::{Offset, Timestamp, due_time};
+use liftbridge_types::{DELIVER_AT_HEADER, InvalidDelay, Offset, Timestamp, due_time, parse_time};
 use memchr::memmem::Finder;
 
 use crate::state::push_offset;
@@ -86,9 +86,21 @@ pub(crate) fn has_messages(batch: &Batch) -> bool {
     !batch.role().is_marker() && batch.header().record_count > 0
 }
 
-/// A message with a bad delay is due at once. A good one is rounded up, so that the message never comes early.
+/// When a stored message is due. `None` if it has no delay or a bad one, and so is due at once.
+pub fn stored_due_time<'a>(header: impl Fn(&[u8]) -> Option<&'a [u8]>, stored_at: Timestamp) -> Option<Timestamp> {
+    match due_time(&header, stored_at) {
+        // The publisher's server has accepted this time by its own clock, which may be ahead of the leader's.
+        Err(InvalidDelay::TooLong { header: DELIVER_AT_HEADER }) => {
+            let text = str::from_utf8(header(DELIVER_AT_HEADER.as_bytes())?).ok()?;
+            parse_time(text, stored_at).ok().map(|written| written.time)
+        }
+        due => due.ok()?,
+    }
+}
+
+/// The time is rounded up, so that the message never comes early.
 fn due_of(content: Content<'_>, time: Timestamp) -> Option<Millis> {
-    let due = due_time(|name| content.header(name), time).ok()??;
+    let due = stored_due_time(|name| content.header(name), time)?;
     Some(kafka_time(due.plus(Duration::from_nanos(999_999))))
 }
 
@@ -101,9 +113,16 @@ fn key_of(content: Content<'_>) -> Option<KeyHash> {
 
 #[cfg(test)]
 mod tests {
-    use liftbridge_types::{DELAY_HEADER, DELIVER_AT_HEADER};
+    use liftbridge_types::{DELAY_HEADER, DELAY_MAX};
 
     use super::*;
+
+    #[test]
+    fn a_time_of_delivery_holds_also_if_it_is_too_far_by_the_clock_of_the_leader() {
+        let header = |name: &[u8]| (name == DELIVER_AT_HEADER.as_bytes()).then_some(&b"1970-01-31T00:00:01Z"[..]);
+        let due = Timestamp::EPOCH.plus(DELAY_MAX + Duration::from_secs(1));
+        assert_eq!(stored_due_time(header, Timestamp::EPOCH), Some(due));
+    }
 
     #[test]
     fn the_search_finds_both_headers() {

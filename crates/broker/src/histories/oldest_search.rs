@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use liftbridge_commitlog::{Batch, Record};
 use liftbridge_partition::{Isolation, Partition, ReadClient, ReadFailure};
-use liftbridge_types::{ArchivePointer, Offset, Timestamp, due_time};
+use liftbridge_queues::stored_due_time;
+use liftbridge_types::{ArchivePointer, Offset, Timestamp};
 
 use crate::archive_access::ArchiveAccess;
 use crate::peers::calls::{MessageTimes, OldestTimes};
@@ -123,7 +124,7 @@ fn add_batch(
 /// A message with a bad delay, or with a time of delivery in the past, is due from its time in the log.
 fn due_at(record: &Record) -> Timestamp {
     let header = |name: &[u8]| record.headers.iter().find(|header| header.name == name).map(|header| &header.value[..]);
-    due_time(header, record.time).ok().flatten().map_or(record.time, |due_at| due_at.max(record.time))
+    stored_due_time(header, record.time).map_or(record.time, |due_at| due_at.max(record.time))
 }
 
 #[cfg(test)]

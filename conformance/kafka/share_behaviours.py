@@ -17,6 +17,15 @@ from share_requests import ACCEPT, EARLIEST, PASSING, REJECT, RELEASE, Member, S
 FINAL_EPOCH = -1
 
 
+class AcksRefusedError(AssertionError):
+    """A broker has refused the acks of records that it had given to the member."""
+
+
+def check_acks(codes: list[int]) -> None:
+    if any(codes):
+        raise AcksRefusedError(f"the partitions have answered with the codes {codes}")
+
+
 class Reaction(Enum):
     """What a consumer does at a bad record."""
 
@@ -120,7 +129,7 @@ class Consumer:
         self.polled = []
         for index, partition in sorted(partitions_of(response).items()):
             assert partition.error_code in {0, *PASSING}
-            assert partition.acknowledge_error_code == 0
+            check_acks([partition.acknowledge_error_code])
             for first, last, count in ranges(partition):
                 for offset in range(first, last + 1):
                     record = Record(index, offset)
@@ -165,7 +174,7 @@ class Consumer:
     def commit(self, epoch: int | None = None) -> None:
         response = self.member.acknowledge(self.take_unsent(), epoch)
         assert response.error_code == 0
-        assert not any(partition.error_code for partition in partitions_of(response).values())
+        check_acks([partition.error_code for partition in partitions_of(response).values()])
 
     def close(self) -> None:
         if self.behaviour.ack_mode == AckMode.IMPLICIT:

@@ -6,7 +6,7 @@ from itertools import chain
 
 import pytest
 from clients import numbered, produce
-from share_behaviours import Reaction, consume, generate
+from share_behaviours import AcksRefusedError, Reaction, consume, generate
 from share_requests import EARLIEST, ShareGroup
 from share_workers import BAD, by_java, by_python
 
@@ -15,7 +15,12 @@ def compare(server, kafka, seed):
     behaviour = generate(seed)
     about = f"seed {seed}: {behaviour}"
     with ExitStack() as cleanup:
-        theirs = consume(ShareGroup(cleanup, kafka), behaviour)
+        try:
+            theirs = consume(ShareGroup(cleanup, kafka), behaviour)
+        except AcksRefusedError as refusal:
+            # On a busy machine, Kafka sometimes does that. Only the reference gets a second run.
+            print(f"Kafka, seed {seed}: {refusal}")
+            theirs = consume(ShareGroup(cleanup, kafka), behaviour)
         ours = consume(ShareGroup(cleanup, server), behaviour)
 
     # Kafka splits no batch under a limit of 2, and one poll can have the last tries of two partitions.

@@ -205,7 +205,7 @@ fn wider(old: &DataType, new: &DataType) -> Option<DataType> {
         (Json, _) => Json,
         (Text, _) if fits_text(new) => Text,
         (Int | Long, Int | Long) => Long,
-        (Int | Long, other) | (other, Int | Long) if *other == HUGE => HUGE,
+        (DataType::Decimal { .. }, _) | (_, DataType::Decimal { .. }) => wider_decimal(old, new)?,
         (Int | Long | Float | Double, Int | Long | Float | Double) => Double,
         (List(old), List(new)) => List(wider(old, new)?.into()),
         (Map(old), Map(new)) => Map(wider(old, new)?.into()),
@@ -221,6 +221,29 @@ fn wider(old: &DataType, new: &DataType) -> Option<DataType> {
         }
         _ => return None,
     })
+}
+
+/// The digits of an exact number before and after its point.
+struct Digits {
+    whole: usize,
+    fraction: usize,
+}
+
+/// `None` if it would have too many digits. DuckDB would then round the values of one of the two types.
+fn wider_decimal(old: &DataType, new: &DataType) -> Option<DataType> {
+    let digits = |data_type: &DataType| match *data_type {
+        DataType::Int => Some(Digits { whole: 10, fraction: 0 }),
+        DataType::Long => Some(Digits { whole: 19, fraction: 0 }),
+        DataType::Decimal { precision, scale } if precision <= DECIMAL_DIGITS_MAX => {
+            Some(Digits { whole: precision.checked_sub(scale)?, fraction: scale })
+        }
+        _ => None,
+    };
+    let old = digits(old)?;
+    let new = digits(new)?;
+    let scale = old.fraction.max(new.fraction);
+    let precision = old.whole.max(new.whole) + scale;
+    (precision <= DECIMAL_DIGITS_MAX).then_some(DataType::Decimal { precision, scale })
 }
 
 fn is_number(data_type: &DataType) -> bool {

@@ -156,3 +156,16 @@ fn the_description_of_format_1_stays_the_same_and_names_its_stream() {
     fs::remove_file(&path).unwrap();
     assert!(matches!(refusal(&ORDERS), TableError::OtherExport { .. }));
 }
+
+#[test]
+fn a_decimal_with_more_digits_stays_in_its_column() {
+    let record = |name: &str, data_type| DataType::Record(vec![DataField { name: name.to_owned(), data_type }]);
+    let folder = tempfile::tempdir().unwrap();
+    for (precision, scale, amount) in [(10, 2, "10.50"), (12, 2, "1234567890.25"), (6, 4, "1.2345")] {
+        let data_type = record("after", record("amount", DataType::Decimal { precision, scale }));
+        let json = format!(r#"{{"after":{{"amount":{amount}}}}}"#);
+        let decoded = Decoded { schema_id: 1, record: RecordType::default(), json };
+        let files = write(&mut open(folder.path()), [Content::Decoded(&decoded, &data_type)]);
+        assert_eq!(rows(&files[0]), [format!("after={{amount: {amount}}} _schema_id=1")]);
+    }
+}

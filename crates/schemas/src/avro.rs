@@ -5,9 +5,12 @@ mod compatibility;
 mod cost;
 mod data_type;
 mod decode;
+mod defaults;
+mod document;
 mod encode;
 mod logical;
 mod parse;
+mod spelling;
 #[cfg(test)]
 mod tests;
 
@@ -22,6 +25,8 @@ type TypeId = usize;
 #[derive(Debug)]
 pub(crate) struct Avro {
     types: Vec<Type>,
+    /// How many of them, at the start, come from references.
+    imported_count: usize,
     root: TypeId,
     /// For each branch of each union, whether its JSON is wrapped in its name.
     wrapped: BTreeMap<TypeId, Vec<bool>>,

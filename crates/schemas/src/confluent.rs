@@ -145,6 +145,11 @@ impl ConfigJson {
         Self { compatibility: self.compatibility_level, compatibility_level: None, ..self }
     }
 
+    /// Whether its level is `NONE`.
+    pub fn checks_nothing(&self) -> bool {
+        self.compatibility.as_ref().or(self.compatibility_level.as_ref()).is_some_and(|level| level == "NONE")
+    }
+
     /// What it says, in either form.
     ///
     /// # Errors

@@ -6,6 +6,7 @@ mod compile_cost;
 mod cost_estimate;
 mod documents;
 mod encode;
+mod leniency;
 mod meter;
 mod pattern;
 mod pattern_cost;

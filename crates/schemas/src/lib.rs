@@ -30,6 +30,7 @@ mod data_type;
 mod decoder;
 mod encoder;
 mod framing;
+mod hashes;
 mod input;
 mod json;
 mod language;

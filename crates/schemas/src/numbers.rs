@@ -1,5 +1,6 @@
 //! Numbers in text. They are read from their digits, so that no value changes on the way.
 
+use std::fmt::LowerExp;
 use std::str::FromStr;
 
 use crate::mismatch::Mismatch;
@@ -122,10 +123,13 @@ pub(crate) fn integer<T: FromStr>(text: &str) -> Result<T, Mismatch> {
     text.parse().or_else(|_| BigInteger::scaled(text, 0)?.text(0).parse().map_err(|_| out_of_range()))
 }
 
-/// The nearest float. A whole number must fit exactly, because it may be an id.
-pub(crate) fn float<T: FromStr + Copy + Into<f64>>(text: &str) -> Result<T, Mismatch> {
+/// The nearest float. A number with at most two decimals must come back as it is written, because it may be an id or
+/// an amount of money.
+pub(crate) fn float<T: FromStr + Copy + Into<f64> + LowerExp>(text: &str) -> Result<T, Mismatch> {
     /// Each whole number with so many digits fits an `f32`.
     const EXACT_DIGITS_MAX: usize = 7;
+    /// Below this, an `f32` keeps two decimals.
+    const CENTS_END: f64 = 131_072.0;
     let number = text.parse::<T>().map_err(|_| not_a_number())?;
     let wide = number.into();
     let digits = text.trim_start_matches(['-', '+', '0']);
@@ -136,7 +140,25 @@ pub(crate) fn float<T: FromStr + Copy + Into<f64>>(text: &str) -> Result<T, Mism
     if is_long_and_whole && format!("{:.0}", wide.abs()) != digits {
         return Err(Mismatch::new("the whole number has too many digits for a floating-point field"));
     }
+    if wide == 0.0 && significant_digits(text).next().is_some() {
+        return Err(out_of_range());
+    }
+    if wide.abs() >= CENTS_END && !reads_back(number, text) && BigInteger::scaled(text, 2).is_ok() {
+        return Err(Mismatch::new("the number has too many digits for a floating-point field"));
+    }
     Ok(number)
+}
+
+/// Whether a float is printed with the digits of the text that it was read from.
+pub(crate) fn reads_back(number: impl LowerExp, text: &str) -> bool {
+    let has_same_digits = |printed: String| significant_digits(&printed).eq(significant_digits(text));
+    let decimals = significant_digits(text).count().clamp(1, DECIMAL_DIGITS_MAX) - 1;
+    has_same_digits(format!("{number:e}")) || has_same_digits(format!("{number:.decimals$e}"))
+}
+
+fn significant_digits(text: &str) -> impl Iterator<Item = u8> {
+    let mantissa = text.split(['e', 'E']).next().unwrap_or_default();
+    mantissa.trim_matches(['-', '+', '0', '.']).bytes().filter(u8::is_ascii_digit)
 }
 
 /// JSON has no numbers for these, so they are text.
@@ -168,6 +190,19 @@ mod tests {
         assert_eq!(integer("9007199254740993.0"), Ok(9_007_199_254_740_993_i64));
         assert!(["9007199254740993", "1e999", "inf"].iter().all(|text| float::<f64>(text).is_err()));
         assert_eq!((float("16777216"), float::<f32>("16777217").is_err()), (Ok(16_777_216_f32), true));
+    }
+
+    #[test]
+    fn a_float_changes_no_id_and_no_amount_and_does_not_become_zero() {
+        for text in ["16777217.0", "1.6777217e7", "1234567.89", "-1234567.890", "1e-50"] {
+            assert!(float::<f32>(text).is_err(), "{text}");
+        }
+        for text in ["9007199254740993.0", "99999999999999.99", "1e-400"] {
+            assert!(float::<f64>(text).is_err(), "{text}");
+        }
+        for text in ["0.1", "3.14159265358979", "1234567.9", "1e20", "3.4028234663852886e38", "-0.0", "0e5"] {
+            assert_eq!(float::<f32>(text).ok(), text.parse().ok(), "{text}");
+        }
     }
 
     proptest! {

@@ -1,9 +1,10 @@
-//! Protobuf files. `protox` compiles them, and `prost-reflect` has their descriptors and their JSON.
+//! Protobuf files. `protox` compiles them, and `prost-reflect` has their descriptors.
 
 mod check;
 mod compatibility;
 mod compile_cost;
 mod data_type;
+mod decode;
 mod decode_cost;
 mod encode;
 mod files;
@@ -12,11 +13,9 @@ mod print;
 #[cfg(test)]
 mod tests;
 
-use std::io;
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use prost_reflect::{DynamicMessage, FileDescriptor, SerializeOptions};
+use prost_reflect::FileDescriptor;
 
 use self::check::{FileLayouts, Layout};
 use self::print::Order;
@@ -24,7 +23,6 @@ use crate::budget::Budget;
 use crate::bundle::Import;
 use crate::input::{Input, write_count};
 use crate::language::{Forms, RecordType};
-use crate::limits::{DECODING_STEPS_MAX, DEPTH_MAX, JSON_BYTES_MAX};
 use crate::mismatch::{InvalidSchema, Mismatch};
 
 #[derive(Debug)]
@@ -36,6 +34,8 @@ pub(crate) struct Protobuf {
     layouts: Vec<Layout>,
     /// The messages of the file that are not nested.
     outermost: Vec<RecordType>,
+    /// All messages, sorted by their full names.
+    by_name: Vec<RecordType>,
     /// The most fields of one `oneof`.
     widest_oneof: usize,
 }
@@ -49,7 +49,9 @@ impl Protobuf {
         let FileLayouts { layouts, outermost } = Layout::of_all(&file);
         let oneofs = layouts.iter().flat_map(|layout| layout.descriptor.oneofs());
         let widest_oneof = oneofs.map(|oneof| oneof.fields().len()).max().unwrap_or(0);
-        Ok(Self { file, encoded, layouts, outermost, widest_oneof })
+        let mut by_name = Vec::from_iter((0..layouts.len()).map(RecordType));
+        by_name.sort_by_key(|record| layouts[record.0].descriptor.full_name());
+        Ok(Self { file, encoded, layouts, outermost, by_name, widest_oneof })
     }
 
     /// A descriptor is stored as text, because that is what most clients ask for.
@@ -101,52 +103,8 @@ impl Protobuf {
             write_count(position.unsigned_abs() as usize, bytes);
         }
     }
-
-    /// Follows Protobuf's JSON mapping, with the fields' own names, and with those that have their default.
-    pub(crate) fn decode(&self, record: RecordType, value: &[u8]) -> Result<Vec<u8>, Mismatch> {
-        // The mapping would leave out unknown fields.
-        self.check(record, value)?;
-        let descriptor = &self.layouts[record.0].descriptor;
-        decode_cost::spend(Some(descriptor), &mut Input(value), 0, &Budget::new(DECODING_STEPS_MAX))?;
-        let message = DynamicMessage::decode(descriptor.clone(), value).map_err(Mismatch::new)?;
-        let options = SerializeOptions::new().use_proto_field_name(true).skip_default_fields(false);
-        let mut json = serde_json::Serializer::with_formatter(BoundedJson(Vec::new()), OpenObjects(0));
-        message.serialize_with_options(&mut json, &options).map_err(Mismatch::new)?;
-        Ok(json.into_inner().0)
-    }
 }
 
 fn no_message() -> Mismatch {
     Mismatch::new("the file has no such message")
-}
-
-/// Bounds the nesting within an `Any`, whose content the check sees only as bytes.
-struct OpenObjects(usize);
-
-impl serde_json::ser::Formatter for OpenObjects {
-    fn begin_object<W: io::Write + ?Sized>(&mut self, json: &mut W) -> io::Result<()> {
-        self.0 += 1;
-        // The outermost message has the depth 0, and the innermost one can have an empty map.
-        if self.0 > DEPTH_MAX + 2 { Err(io::Error::other(Mismatch::too_deep())) } else { json.write_all(b"{") }
-    }
-
-    fn end_object<W: io::Write + ?Sized>(&mut self, json: &mut W) -> io::Result<()> {
-        self.0 -= 1;
-        json.write_all(b"}")
-    }
-}
-
-struct BoundedJson(Vec<u8>);
-
-impl io::Write for BoundedJson {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.0.len() + bytes.len() > JSON_BYTES_MAX {
-            return Err(io::Error::other(Mismatch::too_much_json()));
-        }
-        self.0.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
 }

@@ -4,6 +4,7 @@
 
 mod deleting;
 mod error;
+mod matching;
 mod record;
 mod registering;
 mod restoring;
@@ -26,9 +27,7 @@ pub use self::registering::{Imported, Registration};
 pub use self::settings::{Config, Level, Mode};
 pub use self::strays::StrayVersion;
 pub use self::view::View;
-
-/// A hash of a definition.
-type Hash = u128;
+use crate::hashes::{CachedHashes, Hash};
 
 /// What an id stands for.
 #[derive(Debug, PartialEq, Eq)]
@@ -43,6 +42,7 @@ pub struct Stored {
     same: Hash,
     /// The hash of its normalized form, in which the order of fields, imports and keys does not count either.
     normal: Hash,
+    text_hashes: CachedHashes,
 }
 
 /// One version of a subject.

@@ -241,6 +241,15 @@ pub(crate) fn write_json(value: &(impl serde::Serialize + ?Sized), json: &mut Ve
     serde_json::to_writer(json, value).expect("texts and numbers can be written to memory");
 }
 
+pub(crate) fn write_float<T: Copy + Into<f64> + serde::Serialize>(number: T, json: &mut Vec<u8>) {
+    match number.into() {
+        f64::INFINITY => write_json("Infinity", json),
+        f64::NEG_INFINITY => write_json("-Infinity", json),
+        wide if wide.is_nan() => write_json("NaN", json),
+        _ => write_json(&number, json),
+    }
+}
+
 /// Writes a comma, unless an array or object has just begun.
 pub(crate) fn separate(json: &mut Vec<u8>) {
     if !matches!(json.last(), Some(b'{' | b'[')) {

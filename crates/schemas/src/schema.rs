@@ -106,6 +106,19 @@ impl Schema {
         }
     }
 
+    /// A text that is the same for all spellings of an Avro schema, with or without references. `bundle` is the one
+    /// that it was compiled from.
+    pub(crate) fn written_out(&self, bundle: &Bundle) -> Option<String> {
+        let Language::Avro(avro) = &self.language else { return None };
+        avro.written_out(&bundle.imports().ok()?, &Budget::new(STORED_SCHEMA_STEPS_MAX))
+    }
+
+    /// Checks what only a new version must meet. Stored and imported ones have messages already.
+    pub(crate) fn check_as_new(&self) -> Result<(), InvalidSchema> {
+        let Language::Avro(avro) = &self.language else { return Ok(()) };
+        avro.check_defaults(&Budget::new(VALUE_STEPS_MAX))
+    }
+
     /// A Protobuf file as a `FileDescriptorProto` in base64.
     pub fn serialized(&self) -> Option<String> {
         if let Language::Protobuf(file) = &self.language { Some(file.serialized()) } else { None }

@@ -9,7 +9,7 @@ use crate::input::Input;
 use crate::limits::JSON_BYTES_MAX;
 use crate::mismatch::Mismatch;
 use crate::numbers::{BigInteger, out_of_range};
-use crate::row::{separate, write_json, write_name};
+use crate::row::{separate, write_float, write_json, write_name};
 
 impl Avro {
     pub(crate) fn decode(&self, value: &[u8]) -> Result<Vec<u8>, Mismatch> {
@@ -108,15 +108,6 @@ pub(super) fn wrapped_branches(types: &[Type], branches: &[TypeId]) -> Vec<bool>
 fn write_integer(number: i64, logical: Option<Logical>, json: &mut Vec<u8>) {
     match logical {
         Some(Logical::Time(time)) if let Some(text) = time.text(number) => write_json(&text, json),
-        _ => write_json(&number, json),
-    }
-}
-
-fn write_float<T: Copy + Into<f64> + serde::Serialize>(number: T, json: &mut Vec<u8>) {
-    match number.into() {
-        f64::INFINITY => write_json("Infinity", json),
-        f64::NEG_INFINITY => write_json("-Infinity", json),
-        wide if wide.is_nan() => write_json("NaN", json),
         _ => write_json(&number, json),
     }
 }

@@ -5,7 +5,7 @@ use crate::budget::Budget;
 use crate::input::{Items, write_count, write_zigzag};
 use crate::limits::{DEPTH_MAX, JSON_BYTES_MAX};
 use crate::mismatch::Mismatch;
-use crate::numbers::{BigInteger, float, integer, out_of_range};
+use crate::numbers::{BigInteger, float, integer, out_of_range, reads_back};
 use crate::row::{Cell, Member, QuotedNumbers, RowRules, given_twice};
 
 /// A refusal is cut before it has named so many branches.
@@ -16,6 +16,23 @@ struct Writer<'a> {
     bytes: &'a mut Vec<u8>,
     items: Items,
     budget: &'a Budget,
+    loss: Loss,
+}
+
+/// How much of a row its bytes lack. A union takes the branch with the least.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Loss {
+    dropped_fields: usize,
+    rounded_floats: usize,
+    rounded_doubles: usize,
+}
+
+/// A branch of a union that takes a value only in part.
+struct LossyFit {
+    loss: Loss,
+    bytes: Vec<u8>,
+    /// Whether another branch drops as many fields and is no worse.
+    is_doubtful: bool,
 }
 
 /// Where a value comes from.
@@ -24,6 +41,8 @@ struct Source {
     rules: RowRules,
     /// Whether it is a default of the schema. Those have bytes as Latin-1, and no logical types.
     is_default: bool,
+    /// Whether a union above it has several branches to choose from. Only then is rounding worth finding.
+    has_choice: bool,
     depth: usize,
 }
 
@@ -41,7 +60,7 @@ impl Avro {
         budget: &Budget,
         bytes: &mut Vec<u8>,
     ) -> Result<(), Mismatch> {
-        let mut writer = Writer { avro: self, bytes, items: Items::default(), budget };
+        let mut writer = Writer { avro: self, bytes, items: Items::default(), budget, loss: Loss::default() };
         let written = writer.any(self.root, row, Source { rules, ..Source::default() });
         // A union or a default may have given another reason for the failure.
         budget.check()?;
@@ -87,10 +106,16 @@ impl Writer<'_> {
             }
             Shape::Long => write_zigzag(count_of(cell, logical, rules)?, self.bytes),
             Shape::Float => {
-                self.bytes.extend(float::<f32>(&rules.digits(cell, QuotedNumbers::Refused)?)?.to_le_bytes())
+                let digits = rules.digits(cell, QuotedNumbers::Refused)?;
+                let number = float::<f32>(&digits)?;
+                self.loss.rounded_floats += usize::from(source.has_choice && !reads_back(number, &digits));
+                self.bytes.extend(number.to_le_bytes());
             }
             Shape::Double => {
-                self.bytes.extend(float::<f64>(&rules.digits(cell, QuotedNumbers::Refused)?)?.to_le_bytes())
+                let digits = rules.digits(cell, QuotedNumbers::Refused)?;
+                let number = float::<f64>(&digits)?;
+                self.loss.rounded_doubles += usize::from(source.has_choice && !reads_back(number, &digits));
+                self.bytes.extend(number.to_le_bytes());
             }
             Shape::String => self.counted(cell.text()?.as_bytes()),
             Shape::Bytes => self.counted(&bytes_of(cell, logical, source)?),
@@ -132,7 +157,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Takes the branch that the value is wrapped in, or else the first one that fits.
+    /// Takes the branch that the value is wrapped in, or else the first one that keeps most of it.
     fn union(&mut self, branches: &[TypeId], cell: &Cell<'_>, source: Source) -> Result<(), Mismatch> {
         self.budget.spend(branches.len() / 2)?;
         let types = &self.avro.types;
@@ -146,6 +171,11 @@ impl Writer<'_> {
         };
 
         let plain = (0..branches.len()).filter(|position| is_null(&branches[*position]) == matches!(cell, Cell::Null));
+        let has_choice = !source.is_default && plain.clone().nth(1).is_some();
+        let source = Source { has_choice: source.has_choice || has_choice, ..source };
+        let start = self.bytes.len();
+        let loss_before = self.loss;
+        let mut best = None;
         let mut first = None;
         let mut tried_count = 0;
         for (position, cell) in wrapped.into_iter().chain(plain.map(|position| (position, cell))) {
@@ -153,7 +183,15 @@ impl Writer<'_> {
                 write_count(position, writer.bytes);
                 writer.any(branches[position], cell, source)
             });
-            let Err(mismatch) = written else { return Ok(()) };
+            let Err(mismatch) = written else {
+                let is_named = wrapped.is_some() && tried_count == 0;
+                if !has_choice || is_named || self.loss == loss_before {
+                    return Ok(());
+                }
+                self.set_aside(start, &mut best);
+                self.loss = loss_before;
+                continue;
+            };
             if self.items.are_too_many() || self.budget.check().is_err() {
                 return Err(mismatch);
             }
@@ -161,6 +199,14 @@ impl Writer<'_> {
             tried_count += 1;
         }
 
+        if let Some(LossyFit { loss, bytes, is_doubtful }) = best {
+            if is_doubtful && loss.dropped_fields > loss_before.dropped_fields {
+                return Err(Mismatch::new(r#"several branches fit it in part: name one, as in {"NAME": {…}}"#));
+            }
+            self.loss = loss;
+            self.bytes.extend(bytes);
+            return Ok(());
+        }
         // If it is clear which branch the sender meant, its mismatch says more than a list of branches.
         if let Some(mismatch) = first
             && (tried_count == 1 || wrapped.is_some())
@@ -171,13 +217,25 @@ impl Writer<'_> {
         Err(cell.is_not(format_args!("a value that fits {}", names.join(" or "))))
     }
 
+    /// Takes back the bytes of a branch from `start` on, and keeps them if it is the best one so far.
+    fn set_aside(&mut self, start: usize, best: &mut Option<LossyFit>) {
+        let bytes = self.bytes.split_off(start);
+        self.budget.count(bytes.len() / 16);
+        match best {
+            Some(best) if best.loss <= self.loss => best.is_doubtful |= best.loss == self.loss,
+            _ => *best = Some(LossyFit { loss: self.loss, bytes, is_doubtful: false }),
+        }
+    }
+
     /// Leaves no bytes if it fails.
     fn attempt(&mut self, write: impl FnOnce(&mut Self) -> Result<(), Mismatch>) -> Result<(), Mismatch> {
         let before = self.bytes.len();
+        let loss_before = self.loss;
         let written = write(self);
         if let Err(mismatch) = &written {
             self.budget.count(mismatch.memory_bytes() / 8 + (self.bytes.len() - before) / 16);
             self.bytes.truncate(before);
+            self.loss = loss_before;
         }
         written
     }
@@ -191,7 +249,10 @@ impl Writer<'_> {
             match position {
                 Some(position) if cells[position].is_some() => return Err(given_twice(name)),
                 Some(position) => cells[position] = Some(cell),
-                None => source.rules.extra(name)?,
+                None => {
+                    source.rules.extra(name)?;
+                    self.loss.dropped_fields += 1;
+                }
             }
         }
 

@@ -91,6 +91,10 @@ impl Time {
     pub(super) fn count(self, text: &str) -> Result<i64, Mismatch> {
         let start = DateTime::UNIX_EPOCH.naive_utc();
         let text = text.trim_ascii();
+        let year = text.split('-').next().unwrap_or_default();
+        if self.form != Form::OfDay && year.len() < 4 && year.parse::<u16>().is_ok() {
+            return Err(Mismatch::new("a date must begin with a year of four digits, as in 2026-12-24"));
+        }
         let (time, example) = match self.form {
             Form::Date => (text.parse::<NaiveDate>().map(|it| it.and_time(start.time())), "2026-12-24"),
             Form::OfDay => (text.parse::<NaiveTime>().map(|it| start.date().and_time(it)), "10:00:00"),

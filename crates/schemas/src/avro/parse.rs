@@ -1,12 +1,15 @@
 //! Reads the JSON of an Avro schema, and writes it again in a fixed form. That form keeps all attributes.
 //!
-//! Like Java's parser, this takes names with any letters. Like Confluent's registry, it does not check defaults.
+//! Like Java's parser, this takes names with any letters, and writes a type out where it is first used. It does not
+//! check defaults, because stored and imported schemas may have wrong ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
 use super::decode::wrapped_branches;
+use super::document::{self, Definitions};
+use super::spelling::simplify;
 use super::{Avro, Field, Logical, Record, Shape, Symbols, Type, TypeId};
 use crate::budget::Budget;
 use crate::bundle::Import;
@@ -17,7 +20,7 @@ use crate::row::{separate, write_json, write_name};
 type Object = Map<String, Value>;
 
 /// Each named type holds a copy of its namespace.
-const FULL_NAME_BYTES_MAX: usize = 1024;
+pub(super) const FULL_NAME_BYTES_MAX: usize = 1024;
 
 struct Parser<'a> {
     budget: &'a Budget,
@@ -25,40 +28,80 @@ struct Parser<'a> {
     named: BTreeMap<String, TypeId>,
     /// How many types the imports have.
     imported_count: usize,
+    /// The types that were written out at a use, and whose definitions are still to come.
+    used_early: BTreeSet<String>,
     text: Vec<u8>,
 }
 
 /// Where a type is written.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 struct Scope<'a> {
+    definitions: &'a Definitions<'a>,
     namespace: &'a str,
     depth: usize,
 }
 
 impl Avro {
     pub(crate) fn compile(text: &str, imports: &[Import<'_>], budget: &Budget) -> Result<Self, InvalidSchema> {
-        let mut parser =
-            Parser { budget, types: Vec::new(), named: BTreeMap::new(), imported_count: 0, text: Vec::new() };
+        let mut parser = Parser::new(budget);
         for Import { name, text } in imports {
             parser
-                .document(text)
+                .document(text, &[])
                 .map_err(|mismatch| InvalidSchema::new(mismatch.under(format_args!("the reference `{name}`"))))?;
         }
-        let root = parser.document(text).map_err(InvalidSchema::new)?;
+        let root = parser.document(text, &[]).map_err(InvalidSchema::new)?;
         let unions = parser.types.iter().enumerate().filter_map(|(id, own)| match &own.shape {
             Shape::Union(branches) => Some((id, wrapped_branches(&parser.types, branches))),
             _ => None,
         });
         let wrapped = unions.collect();
-        Ok(Self { types: parser.types, root, wrapped, text: String::from_utf8_lossy(&parser.text).into_owned() })
+        let text = String::from_utf8_lossy(&parser.text).into_owned();
+        Ok(Self { types: parser.types, imported_count: parser.imported_count, root, wrapped, text })
+    }
+
+    /// A text that is the same for the schema's file and for what Java's serializers send. They write the types of
+    /// references out. `None` if that exceeds a limit.
+    pub(crate) fn written_out(&self, imports: &[Import<'_>], budget: &Budget) -> Option<String> {
+        let mut parser = Parser::new(budget);
+        parser.document(&self.text, imports).ok()?;
+        let mut json: Value = serde_json::from_slice(&parser.text).ok()?;
+        simplify(&mut json, "");
+        Some(json.to_string())
     }
 }
 
-impl Parser<'_> {
-    fn document(&mut self, text: &str) -> Result<TypeId, Mismatch> {
+impl<'a> Parser<'a> {
+    fn new(budget: &'a Budget) -> Self {
+        Self {
+            budget,
+            types: Vec::new(),
+            named: BTreeMap::new(),
+            imported_count: 0,
+            used_early: BTreeSet::new(),
+            text: Vec::new(),
+        }
+    }
+
+    /// The types of `inlined` are written out as if the text defined them.
+    fn document(&mut self, text: &str, inlined: &[Import<'_>]) -> Result<TypeId, Mismatch> {
         self.text = Vec::new();
         self.imported_count = self.types.len();
-        self.any(&serde_json::from_str(text).map_err(Mismatch::no_json)?, Scope::default())
+        let texts = std::iter::once(text).chain(inlined.iter().map(|import| import.text));
+        let documents = texts.map(document::read).collect::<Result<Vec<_>, _>>()?;
+        self.any(&documents[0], Scope { definitions: &Definitions::of(&documents), namespace: "", depth: 0 })
+    }
+
+    /// Parses a type at a use that comes before its definition.
+    fn define_early(&mut self, name: &str, scope: Scope<'_>) -> Result<TypeId, Mismatch> {
+        for full in [full_name(name, scope.namespace), name.to_owned()] {
+            if let Some(definition) = scope.definitions.get(&full) {
+                let id =
+                    self.definition(definition, full.rsplit_once('.').map_or("", |(namespace, _)| namespace), scope)?;
+                self.used_early.insert(full);
+                return Ok(id);
+            }
+        }
+        Err(Mismatch::new(format_args!("`{name}` is no type, and no reference has it")))
     }
 
     fn add(&mut self, shape: Shape, name: &str) -> TypeId {
@@ -83,7 +126,7 @@ impl Parser<'_> {
         let id = match (primitive(name), defined) {
             (Some(shape), _) => self.add(shape, name),
             (None, Some(id)) => id,
-            (None, None) => return Err(Mismatch::new(format_args!("`{name}` is no type, and no reference has it"))),
+            (None, None) => return self.define_early(name, scope),
         };
         let Type { name, .. } = &self.types[id];
         let (namespace, short) = name.rsplit_once('.').unwrap_or(("", name));
@@ -124,6 +167,19 @@ impl Parser<'_> {
         if !is_complex && (object.len() == 1 || primitive(word).is_none()) {
             return self.by_name(word, scope);
         }
+        let namespace = object.get("namespace").and_then(Value::as_str).unwrap_or(scope.namespace);
+        if matches!(word, "record" | "error" | "enum" | "fixed") {
+            let name = full_name(text(object, "name")?, namespace);
+            if self.used_early.remove(&name) {
+                return self.by_name(&format!(".{name}"), scope);
+            }
+        }
+        self.definition(object, namespace, scope)
+    }
+
+    /// A named type is in `namespace`, unless it has a full name.
+    fn definition(&mut self, object: &Object, namespace: &str, scope: Scope<'_>) -> Result<TypeId, Mismatch> {
+        let word = text(object, "type")?;
         self.text.push(b'{');
         self.member("type", word);
         let (id, written): (_, &[_]) = match (word, primitive(word)) {
@@ -136,7 +192,7 @@ impl Parser<'_> {
                 let values = self.inner(object, "values", scope)?;
                 (self.add(Shape::Map(values), word), &["type", "values"])
             }
-            _ => (self.named_type(word, object, scope)?, &["type", "name", "namespace", "doc", "fields"]),
+            _ => (self.named_type(word, object, namespace, scope)?, &["type", "name", "namespace", "doc", "fields"]),
         };
         self.types[id].logical = Logical::of(object, &self.types[id].shape);
         self.finish_object(object, written);
@@ -148,8 +204,7 @@ impl Parser<'_> {
         self.any(required(object, member)?, scope)
     }
 
-    fn named_type(&mut self, word: &str, object: &Object, scope: Scope<'_>) -> Result<TypeId, Mismatch> {
-        let given = object.get("namespace").and_then(Value::as_str).unwrap_or(scope.namespace);
+    fn named_type(&mut self, word: &str, object: &Object, given: &str, scope: Scope<'_>) -> Result<TypeId, Mismatch> {
         let name = full_name(text(object, "name")?, given);
         let (namespace, short) = name.rsplit_once('.').unwrap_or(("", &name));
         check_name(short)?;
@@ -257,7 +312,7 @@ fn positions<'a>(names: impl Iterator<Item = &'a String>) -> Result<BTreeMap<Str
     Ok(positions)
 }
 
-fn full_name(name: &str, namespace: &str) -> String {
+pub(super) fn full_name(name: &str, namespace: &str) -> String {
     let is_full = name.contains('.') || namespace.is_empty();
     if is_full { name.trim_start_matches('.').to_owned() } else { format!("{namespace}.{name}") }
 }

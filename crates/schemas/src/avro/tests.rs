@@ -313,3 +313,46 @@ proptest! {
         try_schema(Avro, &quoted(&text));
     }
 }
+
+#[test]
+fn comments_are_left_out_and_a_type_may_be_used_before_its_definition() {
+    let record = |a: &str, b: &str| {
+        format!(
+            "{{'type':'record','name':'n.R','doc':'a//b','fields':[{{'name':'a','type':{a}}},{{'name':'b','type':{b}}}]}}"
+        )
+    };
+    let fixed = "{'type':'fixed','name':'F','size':1}";
+    let early = format!("/* It's free. */ {} // The end.", record("'F'", fixed));
+    assert_eq!(forms(Avro, &early).stored, forms(Avro, &record(fixed, "'F'")).stored);
+}
+
+#[test]
+fn a_union_takes_the_branch_that_keeps_most_of_a_value() {
+    let numbers = schema(Avro, "['float','double']");
+    let events = schema(
+        Avro,
+        "[{'type':'record','name':'Made','fields':[{'name':'id','type':'int'}]},
+        {'type':'record','name':'Paid','fields':[{'name':'id','type':'int'},{'name':'cents','type':'int'}]},
+        {'type':'record','name':'Sent','fields':[{'name':'id','type':'int'},{'name':'zip','type':'int'}]}]",
+    );
+    let mut table = Table::default();
+    for (schema, row, wanted) in [
+        (&numbers, "0.1", "0.1"),
+        (&numbers, "1234567.89", "{'double':1234567.89}"),
+        (&numbers, "0.123456789012", "{'double':0.123456789012}"),
+        (&events, "{'id':1,'cents':5,'other':0}", "{'Paid':{'id':1,'cents':5}}"),
+        (&events, "{'Made':{'id':1,'cents':5}}", "{'Made':{'id':1}}"),
+        (&events, "{'id':1,'cents':5,'zip':8}", "!several branches"),
+    ] {
+        table.text(row, round_trip(schema, row, RowRules { drops_extra: true, ..JSON }), wanted);
+    }
+}
+
+#[test]
+fn a_year_has_four_digits() {
+    let date = schema(Avro, "{'type':'int','logicalType':'date'}");
+    let local = schema(Avro, "{'type':'long','logicalType':'local-timestamp-millis'}");
+    assert!(encode(&date, "'24-12-26'", CSV).is_err());
+    assert!(encode(&local, "'24-12-26 10:00:00'", CSV).is_err());
+    assert_eq!(round_trip(&date, "'0024-12-26'", CSV).unwrap(), "'0024-12-26'");
+}

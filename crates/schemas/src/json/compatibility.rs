@@ -2,6 +2,9 @@
 //!
 //! As in Confluent's registry, `oneOf` counts as `anyOf`, and a property with a default may become required.
 
+mod conditions;
+mod unevaluated;
+
 use serde_json::Value;
 
 use super::JsonSchema;
@@ -11,10 +14,11 @@ use super::types::{Types, values_of};
 use crate::budget::Budget;
 use crate::comparison::{Comparison, Policy, Verdict};
 use crate::mismatch::Mismatch;
+use crate::numbers::BigInteger;
 
-/// The keywords that restrict values, and that may not change because their effect is not compared. Words that are no
-/// keywords have no effect on values.
-const FIXED: [&str; 17] = [
+/// The keywords that restrict values, and whose changes are refused unless `conditions` finds them harmless. Words that
+/// are no keywords have no effect on values.
+const FIXED: [&str; 15] = [
     "not",
     "if",
     "then",
@@ -27,8 +31,6 @@ const FIXED: [&str; 17] = [
     "dependencies",
     "dependentRequired",
     "dependentSchemas",
-    "unevaluatedItems",
-    "unevaluatedProperties",
     "$dynamicRef",
     "$recursiveRef",
     "pattern",
@@ -134,6 +136,30 @@ impl Rules {
         written: &WriterBranch<'_>,
         memory: &mut Comparison,
     ) -> Result<(), Mismatch> {
+        match keyword {
+            "properties" => self.properties_follow(own, written, memory),
+            "additionalProperties" => self.others_follow(&[part], own, written, memory),
+            "items" | "prefixItems" => self.items_follow(part, written, memory),
+            "anyOf" | "oneOf" => self.some_branch_follows(own, written, memory),
+            // These take more of the stack, so each counts as a further level.
+            "unevaluatedProperties" => {
+                memory.deeper(|memory| self.unevaluated_properties_follow(part, written, memory))
+            }
+            "unevaluatedItems" => memory.deeper(|memory| self.unevaluated_items_follow(part, written, memory)),
+            _ => self.limit_follows(part, keyword, own, written, memory),
+        }
+    }
+
+    /// The same for the other keywords. Its large stack frame stays out of the usual recursion.
+    #[inline(never)]
+    fn limit_follows(
+        self,
+        part: Node<'_>,
+        keyword: &str,
+        own: Node<'_>,
+        written: &WriterBranch<'_>,
+        memory: &mut Comparison,
+    ) -> Result<(), Mismatch> {
         let number = own.value.as_f64();
         let numbers = || written.all(keyword).filter_map(|it| it.value.as_f64());
         let holds = match keyword {
@@ -156,15 +182,21 @@ impl Rules {
             "minLength" | "minItems" | "minProperties" => numbers().chain([0.0]).any(|it| Some(it) >= number),
             "maximum" | "exclusiveMaximum" => has_bound(part, written, ["maximum", "exclusiveMaximum"], 1.0),
             "minimum" | "exclusiveMinimum" => has_bound(part, written, ["minimum", "exclusiveMinimum"], -1.0),
-            "multipleOf" => numbers().any(|factor| number.is_some_and(|number| (factor / number).fract() == 0.0)),
+            "multipleOf" => numbers().any(|factor| number.is_some_and(|number| is_multiple(factor, number))),
             "uniqueItems" => *own.value == false || written.all(keyword).any(|it| *it.value == true),
             "required" => return requires_no_more(part, own, written, memory),
-            "properties" => return self.properties_follow(own, written, memory),
-            "additionalProperties" => return self.others_follow(part, own, written, memory),
-            "items" | "prefixItems" => return self.items_follow(part, written, memory),
-            "anyOf" | "oneOf" => return self.some_branch_follows(own, written, memory),
             "$ref" => part.target().is_some(),
-            _ if FIXED.contains(&keyword) => written.all(keyword).any(|other| self.are_same(own, other, memory)),
+            // Without `minContains`, one item must fit.
+            "contains" if part.get("minContains").is_none() && written.all("minContains").any(|it| *it.value == 0) => {
+                false
+            }
+            _ if FIXED.contains(&keyword) => {
+                let is_implied = |memory: &mut _| {
+                    let holds = written.parts.iter().any(|writer| self.is_implied(keyword, part, *writer, memory));
+                    if holds { Ok(()) } else { Err(Mismatch::new("it is narrower")) }
+                };
+                written.all(keyword).any(|other| self.are_same(own, other, memory)) || memory.deeper(is_implied).is_ok()
+            }
             _ => true,
         };
         if !holds {
@@ -183,17 +215,26 @@ impl Rules {
         for (name, reader) in own.members() {
             memory.steps(written.parts.len() * (1 + name.len() / 256) / 4)?;
             let is_added_to_open = written.all("properties").all(|it| it.get(name).is_none())
-                && written.all("additionalProperties").all(|it| *it.value == true);
-            let verdict = written.in_some_part(&["properties", "additionalProperties"], |part| {
-                if let Some(named) = part.get("properties").and_then(|it| it.get(name)) {
-                    return self.reads(reader, named, memory);
-                }
-                for (pattern, writer) in part.get("patternProperties").into_iter().flat_map(Node::members) {
-                    memory.steps(pattern.len() / 256)?;
-                    if may_match(pattern, name) { self.reads(reader, writer, memory) } else { memory.step() }?;
-                }
-                self.reads(reader, additional(part), memory)
-            });
+                && written.parts.iter().all(|part| *additional(*part).value == true);
+            let verdict =
+                written.in_some_part(&["properties", "additionalProperties", "unevaluatedProperties"], |part| {
+                    if let Some(named) = part.get("properties").and_then(|it| it.get(name)) {
+                        return self.reads(reader, named, memory);
+                    }
+                    for holder in unevaluated::holders(part, memory)? {
+                        if let Some(named) = holder.get("properties").and_then(|it| it.get(name)) {
+                            self.reads(reader, named, memory)?;
+                        }
+                        for (pattern, writer) in holder.get("patternProperties").into_iter().flat_map(Node::members) {
+                            memory.steps(pattern.len() / 256)?;
+                            if may_match(pattern, name) { self.reads(reader, writer, memory) } else { memory.step() }?;
+                        }
+                        if let Some(others) = rest_of(holder) {
+                            self.reads(reader, others, memory)?;
+                        }
+                    }
+                    self.reads(reader, additional(part), memory)
+                });
             match verdict {
                 Err(_) if is_added_to_open && self.policy == Policy::Lenient => {}
                 Err(_) if is_added_to_open => {
@@ -207,21 +248,31 @@ impl Rules {
         Ok(())
     }
 
-    /// Whether the properties that `part` does not name fit `own`.
+    /// Whether the properties that none of `naming` names fit `own`.
     fn others_follow(
         self,
-        part: Node<'_>,
+        naming: &[Node<'_>],
         own: Node<'_>,
         written: &WriterBranch<'_>,
         memory: &mut Comparison,
     ) -> Result<(), Mismatch> {
-        written.in_some_part(&["additionalProperties"], |other| {
-            for keyword in ["properties", "patternProperties"] {
-                for (name, writer) in other.get(keyword).into_iter().flat_map(Node::members) {
-                    memory.steps(1 + name.len() / 256)?;
-                    if part.value[keyword].get(name).is_none() {
-                        self.reads(own, writer, memory).map_err(|mismatch| mismatch.within(name))?;
+        written.in_some_part(&["additionalProperties", "unevaluatedProperties"], |other| {
+            for holder in unevaluated::holders(other, memory)? {
+                for keyword in ["properties", "patternProperties"] {
+                    for (name, writer) in holder.get(keyword).into_iter().flat_map(Node::members) {
+                        memory.steps(naming.len() * (1 + name.len() / 256))?;
+                        let is_named = naming.iter().any(|part| part.value[keyword].get(name).is_some())
+                            || keyword == "properties"
+                                && naming.iter().any(|part| has_pattern_for(*part, name, memory));
+                        if !is_named {
+                            self.reads(own, writer, memory).map_err(|mismatch| mismatch.within(name))?;
+                        }
                     }
+                }
+                if holder.address() != other.address()
+                    && let Some(others) = rest_of(holder)
+                {
+                    self.reads(own, others, memory)?;
                 }
             }
             let others = self.reads(own, additional(other), memory);
@@ -231,7 +282,7 @@ impl Rules {
 
     fn items_follow(self, part: Node<'_>, written: &WriterBranch<'_>, memory: &mut Comparison) -> Result<(), Mismatch> {
         let count = |it: Node<'_>| tuple_of(it).map_or(0, Vec::len);
-        written.in_some_part(&["items", "prefixItems"], |writer| {
+        written.in_some_part(&["items", "prefixItems", "unevaluatedItems"], |writer| {
             let mut positions = 0..=count(part).max(count(writer));
             positions.try_for_each(|at| self.reads(item_at(part, at), item_at(writer, at), memory))
         })
@@ -295,7 +346,30 @@ fn parts_of<'a>(schema: Node<'a>, memory: &mut Comparison) -> Result<Vec<Node<'a
 
 /// The schema of the properties that an object does not name.
 fn additional(object: Node<'_>) -> Node<'_> {
-    object.get("additionalProperties").unwrap_or(object.within(&ANYTHING))
+    rest_of(object).unwrap_or(object.within(&ANYTHING))
+}
+
+/// The same, if the object has a keyword for them.
+fn rest_of(object: Node<'_>) -> Option<Node<'_>> {
+    object.get("additionalProperties").or_else(|| object.get_since_2019("unevaluatedProperties"))
+}
+
+/// `true` only if the name has the fixed start that a pattern such as `^x-` asks for.
+fn has_pattern_for(object: Node<'_>, name: &str, memory: &mut Comparison) -> bool {
+    let patterns = object.get("patternProperties").into_iter().flat_map(Node::members);
+    patterns.take_while(|(pattern, _)| memory.steps(1 + pattern.len() / 256).is_ok()).any(|(pattern, _)| {
+        let is_fixed = |start: &&str| start.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+        pattern.strip_prefix('^').filter(is_fixed).is_some_and(|start| name.starts_with(start))
+    })
+}
+
+/// It goes by the decimal digits, because 0.3 is no multiple of 0.1 as a float.
+fn is_multiple(number: f64, of: f64) -> bool {
+    let scaled = |it: f64| BigInteger::scaled(&format!("{it:e}"), 18).ok()?.text(0).parse::<i128>().ok();
+    match scaled(number).zip(scaled(of)) {
+        Some((number, of)) => number.checked_rem(of) == Some(0),
+        None => (number / of).fract() == 0.0,
+    }
 }
 
 /// `false` only if the name lacks the fixed start of a pattern such as `^x-`.
@@ -358,5 +432,6 @@ fn tuple_of(array: Node<'_>) -> Option<&Vec<Value>> {
 
 fn item_at(array: Node<'_>, position: usize) -> Node<'_> {
     let rest = array.value.get(if array.value["items"].is_array() { "additionalItems" } else { "items" });
+    let rest = rest.or_else(|| unevaluated::as_further_items(array));
     array.within(tuple_of(array).and_then(|tuple| tuple.get(position)).or(rest).unwrap_or(&ANYTHING))
 }

@@ -8,7 +8,7 @@ use jsonschema::{Retrieve, Uri};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
-use super::compile_cost;
+use super::{compile_cost, leniency};
 use crate::budget::Budget;
 use crate::bundle::Import;
 use crate::limits::DEPTH_MAX;
@@ -54,7 +54,8 @@ impl Documents {
     /// Also returns the most subschemas that apply to one value.
     pub(super) fn parse(text: &str, imports: &[Import<'_>], budget: &Budget) -> Result<(Self, Applied), InvalidSchema> {
         let parse = |Import { name, text }| {
-            let value = serde_json::from_str(text).map_err(Mismatch::no_json)?;
+            let mut value = serde_json::from_str(text).map_err(Mismatch::no_json)?;
+            leniency::mend(&mut value);
             let mut named = BTreeMap::new();
             compile_cost::spend_on_text(&value, name.len(), budget)?;
             find_names(&value, &mut Vec::new(), &mut named)?;
@@ -119,6 +120,12 @@ impl<'a> Node<'a> {
 
     pub(super) fn members(self) -> impl Iterator<Item = (&'a str, Self)> {
         self.value.as_object().into_iter().flatten().map(move |(name, value)| (name.as_str(), self.within(value)))
+    }
+
+    /// A keyword that drafts have since 2019. In an older draft it has no effect.
+    pub(super) fn get_since_2019(self, keyword: &str) -> Option<Self> {
+        let draft = self.document.value.get("$schema").or(self.documents.root().value.get("$schema"))?.as_str()?;
+        self.get(keyword).filter(|_| !draft.contains("draft-0"))
     }
 
     /// Whether it is a whole document.

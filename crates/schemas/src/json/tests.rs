@@ -345,3 +345,56 @@ proptest! {
         try_schema(Json, &quoted(&text));
     }
 }
+
+#[test]
+fn unevaluated_and_conditional_keywords_are_compared_by_their_effect() {
+    let of = |members: &str| {
+        schema(Json, &format!("{{'$schema':'https://json-schema.org/draft/2020-12/schema',{members}}}"))
+    };
+    for [narrow, wide] in [
+        ["'unevaluatedProperties':false", "'unevaluatedProperties':false,'properties':{'a':{'type':'string'}}"],
+        ["'unevaluatedProperties':false", "'unevaluatedProperties':false,'allOf':[{'properties':{'a':{}}}]"],
+        ["'unevaluatedItems':false", "'unevaluatedItems':false,'prefixItems':[{'type':'string'}]"],
+        ["'not':{'type':'number'}", "'not':{'type':'integer','description':'Whole.'}"],
+        ["'if':{},'then':{'maximum':1}", "'if':{},'then':{'maximum':2}"],
+        ["'patternProperties':{'^a':{'maximum':1}}", "'patternProperties':{'^a':{'maximum':2}}"],
+        ["'dependentRequired':{'a':['b','c']}", "'dependentRequired':{'a':['b']}"],
+        ["'multipleOf':0.3", "'multipleOf':0.1"],
+        [
+            "'unevaluatedProperties':false,'allOf':[{'$ref':'#/$defs/b'}],'$defs':{'b':{}}",
+            "'unevaluatedProperties':false,'allOf':[{'$ref':'#/$defs/b'}],'$defs':{'b':{'properties':{'a':{}}}}",
+        ],
+    ] {
+        assert_eq!(of(wide).reads(&of(narrow), false), Ok(Ok(())), "{wide}");
+        assert!(of(narrow).reads(&of(wide), false).unwrap().is_err(), "{narrow}");
+    }
+    for [old, new] in [
+        ["'not':{'oneOf':[{'minimum':1},{'maximum':2}]}", "'not':{'anyOf':[{'minimum':1},{'maximum':2}]}"],
+        ["'contains':{},'minContains':0", "'contains':{}"],
+    ] {
+        assert!(of(new).reads(&of(old), false).unwrap().is_err(), "{new}");
+    }
+}
+
+#[test]
+fn small_faults_with_one_reading_are_passed_over() {
+    let text = r"{'definitions':{'List[int]':{'pattern':'^[\\w-\\.]+$','examples':'a'}},'required':['a','a'],
+        'properties':{'a':{'$ref':'#/definitions/List[int]'}}}";
+    let lenient = schema(Json, text);
+    assert!(check(&lenient, br#"{"a":"a-b.c"}"#).is_ok());
+    assert!(check(&lenient, br#"{"a":"a b"}"#).is_err());
+}
+
+#[test]
+fn no_long_chain_of_subschemas_overflows_the_stack_in_a_comparison() {
+    bounded(|| {
+        for keyword in ["additionalProperties", "unevaluatedProperties", "unevaluatedItems", "items", "contains"] {
+            let chain = |last: &str| {
+                let links = joined(300, ",", |at| format!("'{at}':{{'{keyword}':{{'$ref':'#/$defs/{}'}}}}", at + 1));
+                let draft = "https://json-schema.org/draft/2020-12/schema";
+                schema(Json, &format!("{{'$schema':'{draft}','$ref':'#/$defs/0','$defs':{{{links},'300':{last}}}}}"))
+            };
+            assert!(chain("true").reads(&chain("false"), false).is_err(), "{keyword}");
+        }
+    });
+}

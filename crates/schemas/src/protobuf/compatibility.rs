@@ -1,22 +1,19 @@
 //! Whether one Protobuf file reads the messages of another. Fields are compared by number, also in imported files.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor};
 
 use super::Protobuf;
 use crate::mismatch::Mismatch;
 
+/// With how many of the reader's messages one of the writer's is compared, on average.
+const PAIRS_PER_MESSAGE_MAX: usize = 4;
+
 /// The same message in both files.
 struct Pair {
     reader: MessageDescriptor,
     writer: MessageDescriptor,
-}
-
-/// The names of the `oneof`s of a [`Pair`].
-struct Oneofs<'a> {
-    reader: BTreeSet<&'a str>,
-    writer: BTreeSet<&'a str>,
 }
 
 impl Protobuf {
@@ -37,7 +34,11 @@ impl Protobuf {
 
         let mut done = BTreeSet::new();
         while let Some(pair) = open.pop() {
-            if done.insert(pair.writer.full_name().to_owned()) {
+            if done.insert([&pair.reader, &pair.writer].map(|it| it.full_name().to_owned())) {
+                // Messages of one name in many packages can form many pairs.
+                if done.len() > PAIRS_PER_MESSAGE_MAX * writer.layouts.len() {
+                    return Err(Mismatch::new("too many of its messages have moved to other packages"));
+                }
                 pair.compare(&mut open).map_err(|mismatch| mismatch.within(pair.writer.full_name()))?;
             }
         }
@@ -57,53 +58,50 @@ impl Pair {
             }
         }
 
-        let names = Oneofs { reader: oneof_names(&self.reader), writer: oneof_names(&self.writer) };
-        let mut sources = BTreeMap::new();
         for written in self.writer.fields() {
-            let read = self.reader.get_field(written.number());
-            let in_field = |mismatch: Mismatch| mismatch.within(written.name());
-            if let Some(read) = &read {
-                compare_types(read, &written, open).map_err(in_field)?;
+            if let Some(read) = self.reader.get_field(written.number()) {
+                compare_types(&read, &written, open).map_err(|mismatch| mismatch.within(written.name()))?;
             }
-            names.compare(read.as_ref(), &written, &mut sources).map_err(in_field)?;
+        }
+        self.check_no_choice_is_lost()?;
+        self.reader.oneofs().try_for_each(|oneof| self.check_one_origin(&oneof))
+    }
+
+    /// A reader would take a value with a removed field of a `oneof` for one that has made no choice. Only a whole
+    /// `oneof` may go.
+    fn check_no_choice_is_lost(&self) -> Result<(), Mismatch> {
+        let names = BTreeSet::from_iter(self.reader.descriptor_proto().oneof_decl.iter().map(|oneof| oneof.name()));
+        let is_kept = |field: &FieldDescriptor| self.reader.get_field(field.number()).is_some();
+        for oneof in self.writer.oneofs().filter(is_written_out) {
+            let stays = names.contains(oneof.name()) || oneof.fields().any(|field| is_kept(&field));
+            if stays && let Some(removed) = oneof.fields().find(|field| !is_kept(field)) {
+                let reason = format!("it is no longer in the oneof `{}`", oneof.name());
+                return Err(Mismatch::new(reason).within(removed.name()));
+            }
         }
         Ok(())
     }
-}
 
-impl Oneofs<'_> {
-    /// A reader keeps only one field of a `oneof`. `sources` has the field or the `oneof` that each new one was.
-    fn compare(
-        &self,
-        read: Option<&FieldDescriptor>,
-        written: &FieldDescriptor,
-        sources: &mut BTreeMap<String, String>,
-    ) -> Result<(), Mismatch> {
-        let name_of =
-            |field: &FieldDescriptor| Some(field.containing_oneof().filter(is_written_out)?.name().to_owned());
-        match (read.and_then(name_of), name_of(written)) {
-            (now, before) if now == before => Ok(()),
-            (_, Some(before)) if self.reader.contains(before.as_str()) => {
-                Err(Mismatch::new(format_args!("it is no longer in the oneof `{before}`")))
-            }
-            (Some(now), _) if self.writer.contains(now.as_str()) => {
-                Err(Mismatch::new(format_args!("it has moved into the existing oneof `{now}`")))
-            }
-            (Some(now), before) => {
-                let source = before.unwrap_or_else(|| written.name().to_owned());
-                let is_only = *sources.entry(now.clone()).or_insert_with(|| source.clone()) == source;
-                if !is_only {
-                    return Err(Mismatch::new(format_args!("several fields have moved into the oneof `{now}`")));
-                }
-                Ok(())
-            }
-            (None, _) => Ok(()),
-        }
+    /// A reader keeps only one field of a `oneof`. So the writer must not be able to set two of them.
+    fn check_one_origin(&self, oneof: &OneofDescriptor) -> Result<(), Mismatch> {
+        let mut written = oneof.fields().filter_map(|field| self.writer.get_field(field.number()));
+        let Some(origin) = written.next().map(|first| first.containing_oneof()) else { return Ok(()) };
+        let Some(other) = written.find(|field| origin.is_none() || field.containing_oneof() != origin) else {
+            return Ok(());
+        };
+        let name = oneof.name();
+        let reason = if self.writer.oneofs().any(|it| it.name() == name) {
+            format!("a field has moved into the existing oneof `{name}`")
+        } else {
+            format!("several fields have moved into the oneof `{name}`")
+        };
+        Err(Mismatch::new(reason).within(other.name()))
     }
 }
 
-fn oneof_names(message: &MessageDescriptor) -> BTreeSet<&str> {
-    message.descriptor_proto().oneof_decl.iter().map(|oneof| oneof.name()).collect()
+/// An imported message may move to another package, because a value has only its fields.
+fn name_in_package(message: &MessageDescriptor) -> &str {
+    message.full_name().strip_prefix(message.package_name()).unwrap_or_default().trim_start_matches('.')
 }
 
 /// `false` for the one that the compiler makes for an `optional` field.
@@ -116,7 +114,7 @@ fn compare_types(read: &FieldDescriptor, written: &FieldDescriptor, open: &mut V
     match (read.kind(), written.kind()) {
         (Kind::Message(reader), Kind::Message(writer))
             if read.is_group() == written.is_group()
-                && (reader.full_name() == writer.full_name() || read.is_map() && written.is_map()) =>
+                && (name_in_package(&reader) == name_in_package(&writer) || read.is_map() && written.is_map()) =>
         {
             open.push(Pair { reader, writer });
             Ok(())

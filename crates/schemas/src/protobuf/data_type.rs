@@ -7,7 +7,7 @@ use crate::data_type::{DataType, TypeWalk};
 use crate::language::RecordType;
 
 /// The types whose JSON is not that of their fields, besides `Timestamp` and the wrappers.
-const WITH_OWN_JSON: [&str; 6] = ["Any", "Duration", "FieldMask", "ListValue", "Struct", "Value"];
+pub(super) const WITH_OWN_JSON: [&str; 6] = ["Any", "Duration", "FieldMask", "ListValue", "Struct", "Value"];
 /// The digits of the largest `uint64`.
 const UNSIGNED_DIGITS: usize = 20;
 

@@ -1,4 +1,4 @@
-//! What `prost-reflect` spends on a value. It builds the whole message, with the content of each `Any`.
+//! What `prost-reflect` spends on a value. It builds the whole message, but leaves the content of an `Any` as bytes.
 
 use prost_reflect::{Kind, MessageDescriptor};
 
@@ -12,7 +12,7 @@ use crate::mismatch::Mismatch;
 const VALUE_STEPS: usize = 64;
 const MESSAGE_STEPS: usize = 600;
 
-/// Pays for a message or a group. `None` = its type is unknown, which is allowed within an `Any`.
+/// Pays for a message or a group. `None` = its type is unknown.
 pub(super) fn spend(
     message: Option<&MessageDescriptor>,
     input: &mut Input<'_>,
@@ -29,9 +29,6 @@ pub(super) fn spend(
         budget.spend(MESSAGE_STEPS)?;
     }
 
-    let any = message.filter(|it| it.full_name() == "google.protobuf.Any");
-    let mut type_url: &[u8] = &[];
-    let mut content = Input(&[]);
     while !input.0.is_empty() {
         let tag = input.varint()?;
         let number = u32::try_from(tag >> 3).unwrap_or(0);
@@ -49,21 +46,14 @@ pub(super) fn spend(
             (LENGTH_DELIMITED, Some(Kind::Message(inner))) => {
                 spend(Some(inner), &mut counted(input)?, depth + 1, budget)?
             }
-            (LENGTH_DELIMITED, Some(Kind::String)) => type_url = counted(input)?.0,
-            (LENGTH_DELIMITED, Some(Kind::Bytes)) => content = counted(input)?,
+            (LENGTH_DELIMITED, Some(Kind::String | Kind::Bytes)) => _ = counted(input)?,
             (LENGTH_DELIMITED, Some(kind)) => budget.spend(packed_count(kind, counted(input)?.0) * VALUE_STEPS)?,
             (LENGTH_DELIMITED, None) => budget.spend(counted(input)?.0.len())?,
             (wire_type, _) => skip_number(wire_type, input)?,
         }
     }
 
-    let Some(any) = any else { return Ok(()) };
-    budget.spend(3 * content.0.len())?;
-    let name = str::from_utf8(type_url).ok().and_then(|url| url.rsplit('/').next());
-    match name.and_then(|name| any.parent_pool().get_message_by_name(name)) {
-        Some(inner) => spend(Some(&inner), &mut content, depth + 1, budget),
-        None => Ok(()),
-    }
+    Ok(())
 }
 
 /// The numbers in a packed list. Each becomes a value of its own.

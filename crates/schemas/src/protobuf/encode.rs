@@ -6,10 +6,13 @@ use std::collections::{BTreeSet, HashMap};
 
 use prost::Message;
 use prost::encoding::{WireType, encode_key};
+use prost_reflect::prost_types::Any;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, Value};
 
-use super::Protobuf;
+use super::decode::{ANY, BYTES_MEMBER, TYPE_MEMBER};
+use super::{Protobuf, decode_cost};
 use crate::budget::Budget;
+use crate::input::Input;
 use crate::language::RecordType;
 use crate::limits::VALUE_STEPS_MAX;
 use crate::mismatch::Mismatch;
@@ -106,10 +109,33 @@ fn well_known_message(
         wrapper.try_set_field(&field, single(&field.kind(), cell, rules)?).map_err(|_| cell.is_not("another type"))?;
         return Ok(wrapper);
     }
+    if let Some(message) = given_as_bytes(descriptor, cell) {
+        return Ok(message);
+    }
     let mut json = Vec::new();
     cell.write(&mut json);
     let read = DynamicMessage::deserialize(descriptor.clone(), &mut serde_json::Deserializer::from_slice(&json));
     read.map_err(|_| cell.is_not(format_args!("the JSON of a `{}`", descriptor.full_name())))
+}
+
+/// Reads what the decoder writes for a message that has no JSON.
+fn given_as_bytes(descriptor: &MessageDescriptor, cell: &Cell<'_>) -> Option<DynamicMessage> {
+    let Cell::Object(members) = cell else { return None };
+    let member = |name: &str| members.iter().find(|it| it.name == name).map(|it| &it.cell);
+    let is_any = descriptor.full_name() == ANY;
+    let bytes = match members.len() {
+        0 if is_any => Vec::new(),
+        2 if is_any => {
+            let type_url = member(TYPE_MEMBER)?.text().ok()?.to_owned();
+            Any { type_url, value: member(BYTES_MEMBER)?.bytes().ok()? }.encode_to_vec()
+        }
+        1 if !is_any => member(BYTES_MEMBER)?.bytes().ok()?,
+        _ => return None,
+    };
+    decode_cost::spend(Some(descriptor), &mut Input(&bytes), 0, &Budget::new(VALUE_STEPS_MAX)).ok()?;
+    let message = DynamicMessage::decode(descriptor.clone(), &bytes[..]).ok()?;
+    // A `Struct` may have an ordinary member of that name.
+    (is_any || serde_json::to_writer(std::io::sink(), &message).is_err()).then_some(message)
 }
 
 /// `None` = the field is not set.

@@ -1,5 +1,7 @@
 //! Refuses the files for which `prost-reflect` would panic, or overflow the stack. It trusts its descriptors.
 
+use std::collections::BTreeSet;
+
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, UninterpretedOption,
@@ -25,8 +27,20 @@ pub(super) fn check_file(file: &FileDescriptorProto) -> Result<(), InvalidSchema
     let own = options_of!([file]).chain(options_of!(&file.extension));
     own.chain(options_of!(&file.service)).chain(options_of!(methods)).try_for_each(check_option)?;
     file.extension.iter().try_for_each(check_default)?;
+    check_extension_numbers(&file.extension)?;
     file.enum_type.iter().try_for_each(check_enum)?;
     file.message_type.iter().try_for_each(check_message)
+}
+
+/// The library would store the value of one option with the type of the other.
+fn check_extension_numbers(extensions: &[FieldDescriptorProto]) -> Result<(), InvalidSchema> {
+    let mut seen = BTreeSet::new();
+    match extensions.iter().find(|it| !seen.insert((it.extendee().trim_start_matches('.'), it.number()))) {
+        Some(second) => {
+            Err(InvalidSchema::new(format_args!("`{}` has the number of another extension", second.name())))
+        }
+        None => Ok(()),
+    }
 }
 
 fn check_message(message: &DescriptorProto) -> Result<(), InvalidSchema> {

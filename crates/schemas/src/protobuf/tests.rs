@@ -349,3 +349,59 @@ fn a_row_of_defaults_without_an_id_does_not_become_a_tombstone() {
         assert_eq!(encoded.ok().map(|()| &value[..]), wanted, "{field}");
     }
 }
+
+#[test]
+fn a_message_without_json_is_shown_as_bytes_and_encoded_again() {
+    let text = "syntax='proto3'; import 'google/protobuf/any.proto'; import 'google/protobuf/timestamp.proto';
+        message E { google.protobuf.Any data = 1; google.protobuf.Timestamp at = 2; }";
+    let event = schema(Protobuf, text);
+    for row in [
+        "{'data':{'@type':'x/shop.Paid','@bytes':'CAU='}}",
+        "{'data':{'@type':'x/E','@bytes':'/w=='}}",
+        "{'data':{}}",
+        "{'at':{'@bytes':'CP///////wE='}}",
+    ] {
+        assert_eq!(round_trip(&event, row, JSON).unwrap(), row);
+    }
+}
+
+#[test]
+fn a_field_may_leave_a_oneof_but_a_renamed_oneof_may_not_lose_one() {
+    let message = |body: &str| schema(Protobuf, &format!("syntax='proto3'; message M {{ {body} }}"));
+    let reads_old = |body| message(body).reads(&message("oneof g { int32 a = 1; int32 b = 2; }"), false).unwrap();
+    assert!(reads_old("oneof h { int32 a = 1; }").is_err());
+    assert!(reads_old("oneof g { int32 a = 1; } int32 b = 2;").is_ok());
+    assert!(reads_old("oneof g { int32 a = 1; } oneof h { int32 b = 2; }").is_ok());
+}
+
+#[test]
+fn an_imported_message_may_move_to_another_package() {
+    let file = |package: &str, kind: &str| {
+        let import = format!("syntax='proto3'; package {package}; message Zip {{ {kind} code = 1; }}");
+        let text = format!("syntax='proto3'; import 'zip'; message M {{ {package}.Zip zip = 1; }}");
+        compile(Protobuf, &text, &[["zip", &import]]).unwrap()
+    };
+    assert!(file("v2", "int64").reads(&file("v1", "int32"), false).unwrap().is_ok());
+    assert!(file("v2", "string").reads(&file("v1", "int32"), false).unwrap().is_err());
+}
+
+#[test]
+fn two_extensions_cannot_have_one_number() {
+    let text = "syntax='proto3'; import 'google/protobuf/descriptor.proto';
+        extend google.protobuf.FieldOptions { double weight = 5001; repeated int32 marks = 5001; }
+        message M { int32 a = 1 [(marks) = 1, (marks) = 2]; }";
+    assert!(compile(Protobuf, text, &[]).unwrap_err().to_string().contains("another extension"));
+}
+
+#[test]
+fn the_nesting_of_an_any_is_bounded_also_if_its_type_and_its_content_come_apart() {
+    let field = |number, content: Vec<u8>| {
+        let mut bytes = Vec::new();
+        prost::encoding::bytes::encode(number, &content, &mut bytes);
+        bytes
+    };
+    let wrap = |inner, _| [field(1, field(1, b"x/E".to_vec())), field(1, field(2, inner))].concat();
+    let value = (0..3000).fold(Vec::new(), wrap);
+    let text = "syntax='proto3'; import 'google/protobuf/any.proto'; message E { google.protobuf.Any data = 1; }";
+    bounded(move || assert_eq!(decode(&schema(Protobuf, text), &value), Err(crate::Mismatch::too_deep())));
+}

@@ -99,7 +99,14 @@ fn schema(id: i32, json: Value) -> Option<RecordContent> {
     let Some(schema) = json.get("schema") else { return Some(RecordContent::Retired { id, same }) };
     let guid = hash(&schema["guid"])?;
     let definition = typed::<SchemaJson>(schema)?.take_definition().ok()?;
-    Some(RecordContent::Schema(Arc::new(Stored { id, guid, definition, same, normal: hash(&json["normal"])? })))
+    Some(RecordContent::Schema(Arc::new(Stored {
+        id,
+        guid,
+        definition,
+        same,
+        normal: hash(&json["normal"])?,
+        text_hashes: Default::default(),
+    })))
 }
 
 fn typed<T: DeserializeOwned>(json: &Value) -> Option<T> {

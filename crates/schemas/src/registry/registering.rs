@@ -1,10 +1,9 @@
-//! Finds a schema in a subject, compares it with the versions there, and adds it.
+//! Compares a schema with the versions of a subject, and adds it.
 
 use std::sync::Arc;
 
 use liftbridge_types::{SchemaDefinition, SubjectVersion};
 use md5::{Digest, Md5};
-use ring::digest::{SHA256, digest};
 
 use super::{
     Code, Decision, Deleted, Entry, Hash, Mode, Outcome, RecordContent, Registry, RegistryError, Stored, Version,
@@ -14,6 +13,7 @@ use crate::budget::Budget;
 use crate::bundle::{Bundle, check_size};
 use crate::comparison::Policy;
 use crate::confluent::SchemaJson;
+use crate::hashes::{TextHashes, hash};
 use crate::limits::{NEW_SCHEMA_STEPS_MAX, STORED_SCHEMA_STEPS_MAX, VERSIONS_STEPS_MAX};
 use crate::schema::Schema;
 
@@ -55,6 +55,7 @@ pub(super) struct Candidate {
     /// Without an id.
     pub(super) stored: Stored,
     pub(super) schema: Schema,
+    pub(super) hashes: TextHashes,
 }
 
 impl Registry {
@@ -93,22 +94,24 @@ impl Registry {
             forms = schema.forms(&definition.text);
         }
 
+        // Clients carry out the rules of the latest version. A serializer that adds a version must not end them.
+        if asked.imported.is_none()
+            && let Some(latest) = self.entries(&asked.subject, Deleted::Excluded).next_back()
+        {
+            inherit(&mut definition.metadata, &latest.schema.definition.metadata);
+            inherit(&mut definition.rule_set, &latest.schema.definition.rule_set);
+        }
         // Metadata and rules are hashed in the form in which they are read back from a record.
         let definition = SchemaJson::of(&definition).take_definition()?;
         check_size(&definition)?;
         let guid = u128::from_be_bytes(Md5::digest(hashed_text(&definition, &definition.text)).into());
+        let hashes = TextHashes::of(&schema, &forms, &self.bundle(definition.clone())?);
         let [same, normal] = [forms.canonical, forms.normalized].map(|form| hash(&hashed_text(&definition, &form)));
-        Ok(Candidate { stored: Stored { id: 0, guid, definition, same, normal }, schema })
-    }
-
-    /// The newest version of the subject that has this schema.
-    pub(super) fn version_with(&self, asked: &Registration, candidate: &Candidate, deleted: Deleted) -> Option<Entry> {
-        let normalizes = asked.normalizes || self.config_of(Some(&asked.subject)).normalizes == Some(true);
-        let newest = |is_wanted: &dyn Fn(&Stored) -> bool| {
-            self.entries(&asked.subject, deleted).rfind(|it| is_wanted(&it.schema))
-        };
-        let same = newest(&|it| it.same == candidate.stored.same);
-        same.or_else(|| newest(&|stored| normalizes && stored.normal == candidate.stored.normal))
+        Ok(Candidate {
+            stored: Stored { id: 0, guid, definition, same, normal, text_hashes: Default::default() },
+            schema,
+            hashes,
+        })
     }
 
     /// Why a schema breaks the subject's level. `only` is the one version to compare it with.
@@ -209,7 +212,8 @@ impl Registry {
     }
 
     /// Checks the references and the compatibility of a new version, and returns its id.
-    fn check_new(&self, subject: &str, Candidate { stored, schema }: &Candidate) -> Result<i32, RegistryError> {
+    fn check_new(&self, subject: &str, Candidate { stored, schema, .. }: &Candidate) -> Result<i32, RegistryError> {
+        schema.check_as_new()?;
         let mut targets = stored.definition.references.iter().filter_map(|it| self.entry(&it.target));
         if let Some(Entry { at, .. }) = targets.find(|it| it.is_deleted) {
             return Err(Code::BadSchema.because(format_args!("the reference {at} is deleted")));
@@ -247,6 +251,12 @@ impl Registry {
     }
 }
 
+fn inherit(json: &mut String, of_latest: &str) {
+    if json.is_empty() {
+        of_latest.clone_into(json);
+    }
+}
+
 fn too_many_versions(limit: impl std::fmt::Display) -> RegistryError {
     Code::BadSchema.because(format_args!("it is too complex to compare with all versions in {limit}: delete old ones"))
 }
@@ -262,9 +272,4 @@ fn hashed_text(definition: &SchemaDefinition, form: &str) -> String {
     references.sort();
     serde_json::json!([definition.schema_type.name(), form, references, definition.metadata, definition.rule_set])
         .to_string()
-}
-
-/// Not MD5, with which a client could make two schemas with one id.
-fn hash(text: &str) -> Hash {
-    digest(&SHA256, text.as_bytes()).as_ref().first_chunk().map_or(0, |half| Hash::from_be_bytes(*half))
 }

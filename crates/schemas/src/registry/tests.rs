@@ -1,5 +1,6 @@
 //! Changes of a registry, through its records.
 
+mod matching;
 mod messages;
 mod records;
 mod steps;

@@ -14,7 +14,9 @@ fn a_stored_schema_above_the_limit_for_new_ones_is_still_found() {
     assert_eq!(log.put("a", costing(150)), Err(Code::BadSchema));
     log.put("a", costing(1)).unwrap();
     let small = Arc::clone(&log.state.schemas[&1]);
-    log.state.schemas.insert(1, Arc::new(Stored { definition: costing(150), ..*small }));
+    log.state
+        .schemas
+        .insert(1, Arc::new(Stored { definition: costing(150), text_hashes: Default::default(), ..*small }));
     assert!(log.state.candidate(&asked("a", costing(150))).is_ok());
     assert_eq!(log.put("a", costing(2)), Ok((2, 2)));
 }

@@ -1,13 +1,20 @@
-//! The calls that Confluent's registry, Apicurio and Karapace all have.
+//! The calls of Confluent's REST API that reading and copying a registry need.
+
+use std::collections::BTreeSet;
 
 use liftbridge_schemas::confluent::{ConfigJson, ReferenceJson, SchemaJson, guid_text};
 use liftbridge_types::{RegisteredSchema, SchemaName, SubjectVersion};
 use reqwest::Method;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::connection::{RegistryClient, RegistryFailure};
 
 const WITH_DELETED: &str = "deleted=true";
+
+/// How many items a further page of a list asks for, and the most pages.
+const PAGE_ITEMS: usize = 1000;
+const PAGES_MAX: usize = 1000;
 
 impl RegistryClient {
     /// The schema with this name, and its versions that are not deleted.
@@ -48,9 +55,28 @@ impl RegistryClient {
     /// # Errors
     /// See [`Self::schema`].
     pub async fn subjects(&self) -> Result<Vec<String>, RegistryFailure> {
-        let mut subjects: Vec<String> = self.call(Method::GET, &["subjects"], WITH_DELETED, None).await?;
-        subjects.sort();
-        Ok(subjects)
+        let first = self.call(Method::GET, &["subjects"], WITH_DELETED, None).await?;
+        self.with_further_pages(first, &["subjects"], WITH_DELETED).await
+    }
+
+    /// The whole list, sorted. A registry may cut a list without saying so, so this asks until nothing new comes.
+    async fn with_further_pages<T: DeserializeOwned + Ord>(
+        &self,
+        mut page: Vec<T>,
+        path: &[&str],
+        query: &str,
+    ) -> Result<Vec<T>, RegistryFailure> {
+        let mut all = BTreeSet::new();
+        for _ in 0..PAGES_MAX {
+            let count_before = all.len();
+            all.extend(page);
+            if all.len() == count_before {
+                return Ok(all.into_iter().collect());
+            }
+            let query = format!("offset={}&limit={PAGE_ITEMS}&{query}", all.len());
+            page = self.get(path, query.trim_end_matches('&')).await?.unwrap_or_default();
+        }
+        Err(RegistryFailure::new(format_args!("a list of the registry has more than {PAGES_MAX} pages")))
     }
 
     /// The numbers of a subject's versions, ascending.
@@ -59,9 +85,9 @@ impl RegistryClient {
     /// See [`Self::schema`].
     pub async fn versions(&self, subject: &str, with_deleted: bool) -> Result<Vec<u32>, RegistryFailure> {
         let query = if with_deleted { WITH_DELETED } else { "" };
-        let mut versions: Vec<u32> = self.get(&["subjects", subject, "versions"], query).await?.unwrap_or_default();
-        versions.sort_unstable();
-        Ok(versions)
+        let path = ["subjects", subject, "versions"];
+        let first = self.get(&path, query).await?.unwrap_or_default();
+        self.with_further_pages(first, &path, query).await
     }
 
     /// The own settings of a subject, or the defaults.
@@ -69,7 +95,16 @@ impl RegistryClient {
     /// # Errors
     /// See [`Self::schema`].
     pub async fn config(&self, subject: Option<&str>) -> Result<Option<ConfigJson>, RegistryFailure> {
-        self.get(&Vec::from_iter(["config"].into_iter().chain(subject)), "").await
+        let path = Vec::from_iter(["config"].into_iter().chain(subject));
+        let own: Option<ConfigJson> = self.get(&path, "").await?;
+        // Apicurio answers `NONE` for a subject without a level of its own, although its default applies.
+        if subject.is_some() && own.as_ref().is_some_and(ConfigJson::checks_nothing) {
+            let applied: Option<ConfigJson> = self.get(&path, "defaultToGlobal=true").await?;
+            if applied.is_some_and(|applied| !applied.checks_nothing()) {
+                return Ok(None);
+            }
+        }
+        Ok(own)
     }
 
     /// Changes them.

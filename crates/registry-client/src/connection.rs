@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_tls::{DialedName, KeyPair, ServerVerifier, Trust, TrustedCertificates, client_config};
-use reqwest::{Client, Method, Url, header, redirect};
+use reqwest::{Client, Method, StatusCode, Url, header, redirect};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use thiserror::Error;
@@ -16,6 +16,9 @@ use thiserror::Error;
 const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// An error repeats no more of what the registry says.
 const REASON_CHARACTERS_MAX: usize = 300;
+/// The pause after a 429 that names none.
+const USUAL_PAUSE: Duration = Duration::from_secs(1);
+
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
 /// How a client proves who it is. A file is read for each request, so that it can be replaced.
@@ -58,13 +61,15 @@ pub struct RegistryConfig {
 pub struct RegistryFailure {
     /// The `error_code` of the answer, if the registry has refused.
     pub code: Option<u64>,
+    /// Set if the registry limits the rate of requests.
+    retry_after: Option<Duration>,
     text: String,
 }
 
 impl RegistryFailure {
     pub(crate) fn new(text: impl fmt::Display) -> Self {
         let printable = text.to_string().replace(char::is_control, " ");
-        Self { code: None, text: printable.chars().take(REASON_CHARACTERS_MAX).collect() }
+        Self { code: None, retry_after: None, text: printable.chars().take(REASON_CHARACTERS_MAX).collect() }
     }
 }
 
@@ -74,6 +79,7 @@ pub struct RegistryClient {
     url: Url,
     login: Login,
     http: Client,
+    rate_limit_wait_max: Duration,
 }
 
 impl RegistryClient {
@@ -109,7 +115,13 @@ impl RegistryClient {
         for path in [password_file, token_file].into_iter().flatten() {
             secret_in(path)?;
         }
-        Ok(Self { url, login: config.login.clone(), http })
+        Ok(Self { url, login: config.login.clone(), http, rate_limit_wait_max: Duration::ZERO })
+    }
+
+    /// Repeats a request that gets a 429, for at most this time. Without it, such a request fails at once.
+    #[must_use]
+    pub fn waiting_for_rate_limits(self, rate_limit_wait_max: Duration) -> Self {
+        Self { rate_limit_wait_max, ..self }
     }
 
     /// Its address.
@@ -136,6 +148,25 @@ impl RegistryClient {
         path: &[&str],
         query: &str,
         body: Option<Value>,
+    ) -> Result<T, RegistryFailure> {
+        let mut time_left = self.rate_limit_wait_max;
+        loop {
+            match self.call_once(method.clone(), path, query, body.as_ref()).await {
+                Err(RegistryFailure { retry_after: Some(pause), .. }) if pause <= time_left => {
+                    time_left -= pause;
+                    tokio::time::sleep(pause).await;
+                }
+                answer => return answer,
+            }
+        }
+    }
+
+    async fn call_once<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &[&str],
+        query: &str,
+        body: Option<&Value>,
     ) -> Result<T, RegistryFailure> {
         let mut url = self.url.clone();
         if let Ok(mut segments) = url.path_segments_mut() {
@@ -170,8 +201,18 @@ impl RegistryClient {
         }
         let refusal: Value = serde_json::from_slice(&bytes).unwrap_or_default();
         let reason = format!("{}. {}", answer.status(), refusal["message"].as_str().unwrap_or_default());
-        Err(RegistryFailure { code: refusal["error_code"].as_u64(), ..failed(&reason.trim_end_matches([' ', '.'])) })
+        Err(RegistryFailure {
+            code: refusal["error_code"].as_u64(),
+            retry_after: retry_after(&answer),
+            ..failed(&reason.trim_end_matches([' ', '.']))
+        })
     }
+}
+
+fn retry_after(answer: &reqwest::Response) -> Option<Duration> {
+    let seconds = answer.headers().get(header::RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+    (answer.status() == StatusCode::TOO_MANY_REQUESTS)
+        .then(|| Duration::from_secs(seconds.unwrap_or(0)).max(USUAL_PAUSE))
 }
 
 fn secret_in(path: &PathBuf) -> Result<String, RegistryFailure> {

@@ -7,7 +7,7 @@ use liftbridge_schemas::confluent::ConfigJson;
 use serde::Serialize;
 
 use super::registry::{Registry, VersionState};
-use crate::failure::Failure;
+use crate::failure::{Failure, warn};
 use crate::output::Output;
 
 #[derive(Debug, Default, Serialize)]
@@ -41,9 +41,19 @@ pub(super) async fn run(source: Registry<'_>, target: Registry<'_>, output: &mut
             target.delete(at).await.map_err(|failure| not_copied(at, failure))?;
         }
     }
+    let checks_by_default = !source.config(None).await?.checks_nothing();
     for subject in [None].into_iter().chain(subjects.into_iter().map(Some)) {
         let config = source.config(subject).await?;
         if config != ConfigJson::default() && config != target.config(subject).await? {
+            if let Some(subject) = subject
+                && checks_by_default
+                && config.checks_nothing()
+            {
+                warn(&format!(
+                    "`{subject}` gets the level NONE, so any schema will pass. Apicurio 2 also reports that for a subject \
+                     that goes by the default: if so, run `schemas config {subject} --unset`"
+                ));
+            }
             target.configure(subject, config).await?;
         }
     }

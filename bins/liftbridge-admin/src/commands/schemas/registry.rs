@@ -11,6 +11,9 @@ use liftbridge_schemas::confluent::ConfigJson;
 use crate::failure::Failure;
 use crate::known_schemas::find_schema;
 
+/// For so long, one request is repeated while the other registry answers 429.
+const RATE_LIMIT_WAIT_MAX: Duration = Duration::from_mins(2);
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct RegistryArguments {
     /// Address of a registry with Confluent's REST API, as in `https://registry.example:8081`.
@@ -45,7 +48,9 @@ impl RegistryArguments {
         };
         let identity = self.registry_tls_cert.clone().zip(self.registry_tls_key.clone()).map(Into::into);
         let (url, authorities) = (self.url.clone(), self.registry_tls_ca.clone());
-        RegistryClient::new(&RegistryConfig { url, login, authorities, identity, timeout }).map_err(Failure::usage)
+        let client = RegistryClient::new(&RegistryConfig { url, login, authorities, identity, timeout })
+            .map_err(Failure::usage)?;
+        Ok(client.waiting_for_rate_limits(RATE_LIMIT_WAIT_MAX))
     }
 }
 

@@ -36,7 +36,8 @@ impl Avro {
             (Shape::Float | Shape::Double, Value::String(text)) => {
                 is_special_float(text) || text.parse().is_ok_and(f64::is_finite)
             }
-            (Shape::Enum(symbols), Value::String(symbol)) => symbols.positions.contains_key(symbol),
+            // Java's parser does not look for the symbol either.
+            (Shape::Enum(_), Value::String(_)) => true,
             (Shape::Array(item), Value::Array(items)) => items.iter().all(|value| has_type(value, *item)),
             (Shape::Map(item), Value::Object(members)) => members.values().all(|value| has_type(value, *item)),
             (Shape::Union(branches), _) => branches.iter().any(|branch| has_type(value, *branch)),

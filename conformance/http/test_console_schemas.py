@@ -83,3 +83,42 @@ def test_subjects_versions_and_decoded_messages_are_shown_as_text(server, full, 
     click(tab, "dialog a", f"Schema {second}")
     wait_for(tab, "h1", f"Schema {second}")
     assert texts(tab, "td a") == ["weather-value version 2"]
+
+
+def submit(tab, form, **values):
+    wait_until(lambda: texts(tab, form), form)
+    found = f"document.querySelector({json.dumps(form)})"
+    for name, value in values.items():
+        tab.evaluate(f"{found}.elements[{json.dumps(name)}].value = {json.dumps(value)}")
+    tab.evaluate(f"{found}.requestSubmit()")
+
+
+def test_a_schema_is_created_compared_and_used_in_the_console(server, full, request):
+    if not full:
+        pytest.skip("needs --full")
+    tab = request.getfixturevalue("tab")
+    tab.load(f"{server.url}/console/#schemas")
+    click(tab, "button", "New schema")
+    submit(tab, "dialog form", subject="weather-value", text=report(CITY))
+    click(tab, "button", "New version")
+    submit(tab, "dialog form", text=report(CITY | {"type": "int"}))
+    wait_for(tab, "dialog [role=alert]", "`int` cannot read `string`")
+    submit(tab, "dialog form", text=report(CITY, NOTE))
+    wait_for(tab, "main", "Id 2")
+    submit(tab, "main form")
+    wait_for(tab, "pre .good", PLANTED)
+    assert (len(texts(tab, "pre .good")), texts(tab, "pre .bad")) == (6, [])
+
+    server.admin("streams", "alter", "weather", "--schema-check", "full")
+    assert register(server, "weather-key", report(CITY)) == 1
+    tab.load(f"{server.url}/console/#publish?stream=weather")
+    wait_for(tab, "h1", "Publish")
+    for offset, key in enumerate(["\0\0\0\0\0\0\0*", "\0\0\0\0\1\4ZH"]):
+        submit(tab, "main form", key=key, partition=0, value=json.dumps({"city": "Be\u202ern\a"}))
+        wait_for(tab, "[role=status]", f"offset {offset}")
+    tab.load(f"{server.url}/console/#stream?stream=weather")
+    for shown in ["hex 00 00 00 00 00 00 00 2a", '{"city":"ZH"}', r"Be\u{202e}rn\u{7}"]:
+        wait_for(tab, "td", shown)
+    exported = httpx.get(f"{server.url}/console/api/export?stream=weather&format=csv&from=earliest", **PLAIN_HTTP).text
+    assert ",0x000000000000002a," in exported
+    assert "\0" not in exported

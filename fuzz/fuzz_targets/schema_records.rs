@@ -12,7 +12,7 @@ fuzz_target!(|data: &[u8]| {
         registry.apply(key, value);
     }
     let definition = SchemaDefinition::new(SchemaType::Avro, r#""int""#);
-    let asked = Registration { subject: "s".to_owned(), definition, normalizes: false, imported: None };
+    let asked = Registration::new("s", definition);
     let delete = |is_permanent| Change::Delete { subject: "s".to_owned(), version: None, is_permanent };
     let (restore, was_damaged) = (Change::Restore(registry.clone().into()), registry.damage().is_some());
     for change in [Change::Register(Box::new(asked)), delete(false), delete(true), restore] {

@@ -8,7 +8,7 @@ use liftbridge_types::{SchemaDefinition, SchemaName, SchemaType};
 
 /// The schema as a server gets it from the records. `None` if it is refused.
 fn register(registry: &mut Registry, definition: SchemaDefinition) -> Option<Schema> {
-    let asked = Registration { subject: "s".to_owned(), definition, normalizes: false, imported: None };
+    let asked = Registration::new("s", definition);
     let change = Change::Register(Box::new(asked));
     for record in registry.decide(&change).ok()?.records {
         registry.apply(record.key.as_bytes(), &record.value);
@@ -22,7 +22,8 @@ fn register(registry: &mut Registry, definition: SchemaDefinition) -> Option<Sch
 fuzz_target!(|data: &[u8]| {
     let Some((bits, data)) = data.split_first() else { return };
     let language = [SchemaType::Avro, SchemaType::Protobuf, SchemaType::Json][usize::from(bits % 3)];
-    let rules = RowRules { is_csv: bits & 4 != 0, decimal_sign: Some(b'.'), drops_extra: bits & 8 != 0 };
+    let rules =
+        RowRules { is_csv: bits & 4 != 0, decimal_sign: Some(b'.'), drops_extra: bits & 8 != 0, ..RowRules::default() };
     let mut parts = data.splitn(3, |byte| *byte == 0);
     let [first, second, value] = [(); 3].map(|()| parts.next().unwrap_or_default());
     let mut registry = Registry::default();

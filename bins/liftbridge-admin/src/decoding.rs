@@ -1,54 +1,94 @@
-//! Turns the values of a stream into JSON by their schemas.
+//! Turns the keys and values of a stream into JSON by their schemas.
 
 use std::sync::Arc;
 
-use liftbridge_client::Client;
+use liftbridge_client::{Client, ReceivedMessage};
 use liftbridge_commitlog::empty_means_null;
-use liftbridge_schemas::{Decoded, Decoder, Part, PartRule, VALUE_ID_HEADER};
+use liftbridge_schemas::{
+    DataType, Decoded, DecodedMessage, Decoder, KEY_ID_HEADER, KeyDecoder, Part, PartRule, VALUE_ID_HEADER,
+};
 
 use crate::failure::Failure;
 use crate::known_schemas::{KnownSchemas, checks_of};
 
 #[derive(Debug)]
 pub(crate) struct Decoding {
-    decoder: Decoder,
+    values: Decoder,
+    keys: KeyDecoder,
     pub(crate) schemas: KnownSchemas,
 }
 
 /// What decoding needs of a message.
 pub(crate) struct Encoded<'a> {
+    pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: &'a [u8],
-    pub(crate) has_key: bool,
-    pub(crate) headers: &'a [(&'a [u8], &'a [u8])],
+    pub(crate) headers: Vec<(&'a [u8], &'a [u8])>,
 }
 
-impl Encoded<'_> {
-    pub(crate) fn is_null(&self) -> bool {
-        self.value.is_empty() && empty_means_null(self.has_key, self.headers.iter().copied())
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum MessagePart {
+    Key,
+    Value,
+}
+
+impl<'a> Encoded<'a> {
+    pub(crate) fn of(message: &'a ReceivedMessage) -> Self {
+        let headers = message.headers.iter().map(|(name, value)| (name.as_bytes(), &value[..])).collect();
+        Self { key: message.key.as_deref(), value: &message.value, headers }
     }
 
-    fn part(&self) -> Part<'_> {
-        let header = self.headers.iter().rfind(|(name, _)| *name == VALUE_ID_HEADER.as_bytes());
-        Part { bytes: self.value, header: header.map(|(_, value)| *value) }
+    pub(crate) fn is_null(&self) -> bool {
+        self.value.is_empty() && empty_means_null(self.key.is_some(), self.headers.iter().copied())
+    }
+
+    fn part(&self, bytes: &'a [u8], id_header: &str) -> Part<'a> {
+        let header = self.headers.iter().rfind(|(name, _)| *name == id_header.as_bytes());
+        Part { bytes, header: header.map(|(_, value)| *value) }
     }
 }
 
 impl Decoding {
     pub(crate) async fn begin(client: &Client, stream: &str) -> Result<Self, Failure> {
-        let rule = checks_of(client, stream).await?.and_then(|checks| PartRule::of_values(stream, &checks.value));
-        Ok(Self { decoder: Decoder::new(rule.map(Arc::new)), schemas: KnownSchemas::new(client) })
+        let checks = checks_of(client, stream).await?;
+        let values = Decoder::new(checks.as_ref().and_then(|it| PartRule::of_values(stream, &it.value)).map(Arc::new));
+        let keys =
+            KeyDecoder::new(stream, checks.and_then(|it| PartRule::of_keys(stream, &it.key)).map(Arc::new), &values);
+        Ok(Self { values, keys, schemas: KnownSchemas::new(client) })
     }
 
-    /// Whether the message should have a schema.
-    pub(crate) fn expects_schema(&self, message: &Encoded<'_>) -> bool {
-        self.decoder.expects_schema(message.part())
+    /// A value without a schema gets a reason.
+    pub(crate) async fn decode(&mut self, message: &Encoded<'_>) -> DecodedMessage {
+        DecodedMessage { key: self.decode_key(message).await, value: self.decode_value(message).await }
     }
 
-    /// The JSON of a message, or why there is none. `None` for a tombstone.
-    pub(crate) async fn decode(&mut self, message: &Encoded<'_>) -> Option<Result<Decoded, String>> {
-        if !self.decoder.has_work(message.part(), || message.is_null()) {
+    /// A value without a schema stays as it is. The schemas tell afterwards whether an outage is why a part is missing.
+    pub(crate) async fn decode_if_encoded(&mut self, message: &Encoded<'_>) -> DecodedMessage {
+        self.schemas.forget_outage();
+        if self.values.expects_schema(message.part(message.value, VALUE_ID_HEADER)) {
+            return self.decode(message).await;
+        }
+        DecodedMessage { key: self.decode_key(message).await, value: None }
+    }
+
+    pub(crate) async fn data_type(&mut self, part: MessagePart, decoded: &Decoded) -> Result<DataType, String> {
+        let decoder = match part {
+            MessagePart::Key => self.keys.decoder(),
+            MessagePart::Value => &self.values,
+        };
+        self.schemas.give_to(|answers| decoder.data_type(decoded.schema_id, decoded.record, answers)).await
+    }
+
+    async fn decode_key(&mut self, message: &Encoded<'_>) -> Option<Decoded> {
+        let key = message.part(message.key?, KEY_ID_HEADER);
+        let decoder = self.schemas.give_to(|answers| self.keys.for_key(key, answers)).await.ok()??;
+        self.schemas.give_to(|answers| decoder.decode(key, answers)).await.ok()
+    }
+
+    async fn decode_value(&mut self, message: &Encoded<'_>) -> Option<Result<Decoded, String>> {
+        let value = message.part(message.value, VALUE_ID_HEADER);
+        if !self.values.has_work(value, || message.is_null()) {
             return None;
         }
-        Some(self.schemas.give_to(|answers| self.decoder.decode(message.part(), answers)).await)
+        Some(self.schemas.give_to(|answers| self.values.decode(value, answers)).await)
     }
 }

@@ -141,6 +141,8 @@ pub(crate) enum Failure {
     NotEncoded { stream: String, reason: String },
     #[error("cannot copy {version}: {cause}")]
     NotCopied { version: String, cause: Box<Self> },
+    #[error("the copy is not complete: the warnings name what was skipped, {count} in all")]
+    PartlyCopied { count: usize },
     #[error("the command cannot be run, so no further message is taken: {reason}")]
     NotRun { reason: String },
     #[error("there is no stream `{name}`")]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use liftbridge_client::{Client, Code, RegisteredSchema, SchemaDefinition, SchemaError, SchemaName, SchemaSettings};
-use liftbridge_schemas::{Bundle, LookupAnswer, ResolvedSchema, Schema, SchemaLookup, ValidateError};
+use liftbridge_schemas::{Bundle, LookupAnswer, NamedTypes, ResolvedSchema, Schema, SchemaLookup, ValidateError};
 
 use crate::failure::Failure;
 
@@ -22,6 +22,8 @@ pub(crate) struct KnownSchemas {
     /// When the current work began. No answer expires during it, so it ends.
     began: Instant,
     outage: Option<SchemaError>,
+    /// It holds for the schemas that are compiled later.
+    pub(crate) named_types: NamedTypes,
 }
 
 #[derive(Debug)]
@@ -41,7 +43,13 @@ pub(crate) async fn checks_of(client: &Client, stream: &str) -> Result<Option<Sc
 
 impl KnownSchemas {
     pub(crate) fn new(client: &Client) -> Self {
-        Self { client: client.clone(), answers: BTreeMap::new(), began: Instant::now(), outage: None }
+        Self {
+            client: client.clone(),
+            answers: BTreeMap::new(),
+            began: Instant::now(),
+            outage: None,
+            named_types: NamedTypes::Decoded,
+        }
     }
 
     /// Repeats `work` until it has all schemas that it needs. The error says why there is no result.
@@ -49,7 +57,7 @@ impl KnownSchemas {
         &mut self,
         work: impl Fn(&dyn SchemaLookup) -> Result<T, ValidateError>,
     ) -> Result<T, String> {
-        (self.began, self.outage) = (Instant::now(), None);
+        self.began = Instant::now();
         if self.answers.len() >= NAMES_MAX {
             self.answers.clear();
         }
@@ -61,7 +69,9 @@ impl KnownSchemas {
             };
             if let Some(Known { found: Err(error), .. }) = self.current(&name) {
                 let reason = format!("cannot get {name}: {error}");
-                self.outage = matches!(error, SchemaError::Call(call) if call.retryable()).then(|| error.clone());
+                if matches!(error, SchemaError::Call(call) if call.retryable()) {
+                    self.outage = Some(error.clone());
+                }
                 return Err(reason);
             }
             let found = self.load(&name).await;
@@ -71,7 +81,11 @@ impl KnownSchemas {
         }
     }
 
-    /// Why the last work has got no answer from the registry, if it may get one later.
+    pub(crate) fn forget_outage(&mut self) {
+        self.outage = None;
+    }
+
+    /// Why the registry has failed to answer since [`Self::forget_outage`], if it may answer later.
     pub(crate) fn outage(&self) -> Option<&SchemaError> {
         self.outage.as_ref()
     }
@@ -102,7 +116,9 @@ impl KnownSchemas {
                 return Ok(Err(invalid.to_string()));
             }
         }
-        Ok(Schema::compile(&bundle).map(Arc::new).map_err(|invalid| invalid.to_string()))
+        Ok(Schema::compile(&bundle)
+            .map(|schema| Arc::new(schema.with_named_types(self.named_types)))
+            .map_err(|invalid| invalid.to_string()))
     }
 }
 

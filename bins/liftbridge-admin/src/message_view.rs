@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use liftbridge_client::{ReceivedMessage, Timestamp};
 use liftbridge_commitlog::Record;
-use liftbridge_schemas::Decoded;
+use liftbridge_schemas::DecodedMessage;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
@@ -25,6 +25,10 @@ pub(crate) struct MessageView<'a> {
     pub(crate) timestamp: String,
     #[serde(flatten)]
     pub(crate) key: KeyView<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) key_json: Option<Box<RawValue>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) key_schema_id: Option<i32>,
     #[serde(flatten)]
     pub(crate) value: ValueView<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -86,6 +90,8 @@ impl<'a> MessageView<'a> {
                 Ok(text) => ValueView::Value(text),
                 Err(_) => ValueView::ValueBase64(STANDARD.encode(value)),
             },
+            key_json: None,
+            key_schema_id: None,
             schema_id: None,
             decode_error: None,
             headers: BTreeMap::new(),
@@ -134,7 +140,10 @@ impl<'a> MessageView<'a> {
     }
 
     /// Shows JSON instead of the value's bytes, or says why there is none.
-    pub(crate) fn decode(&mut self, decoded: Result<Decoded, String>) {
+    pub(crate) fn decode(&mut self, message: DecodedMessage) {
+        self.key_schema_id = message.key.as_ref().map(|key| key.schema_id);
+        self.key_json = message.key.and_then(|key| RawValue::from_string(key.json).ok());
+        let Some(decoded) = message.value else { return };
         let schema_id = decoded.as_ref().ok().map(|it| it.schema_id);
         match decoded.and_then(|it| RawValue::from_string(it.json).map_err(|error| error.to_string())) {
             Ok(json) => (self.schema_id, self.value) = (schema_id, ValueView::Json(json)),
@@ -155,7 +164,9 @@ impl<'a> MessageView<'a> {
     pub(crate) fn text(&self, columns: &mut MessageColumns) -> String {
         let partition = self.partition.map(|partition| columns.partition.fill(partition.to_string()) + "  ");
         let partition = partition.unwrap_or_default();
-        let (offset, key) = (columns.offset.fill(self.offset.to_string()), columns.key.fill(self.key.text()));
+        let offset = columns.offset.fill(self.offset.to_string());
+        let key =
+            columns.key.fill(self.key_json.as_ref().map_or_else(|| self.key.text(), |json| printable(json.get())));
         let value = match &self.value {
             ValueView::Value(text) => printable(text),
             ValueView::ValueBase64(text) => format!("base64:{text}"),

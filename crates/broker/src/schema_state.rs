@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::cache::LookupCache;
 use self::compiled::CompiledSchemas;
+pub(crate) use self::compiled::ScopedId;
 pub(crate) use self::registry_copy::{AppliedRecords, CopyVersion, MEMORY, ReadRound, RegistryCopy};
 
 /// How many requests an outside registry gets at a time for one user, and how many more for the others.

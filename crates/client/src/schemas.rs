@@ -89,7 +89,10 @@ impl Client {
     /// When the registry does not have it, or does not answer.
     pub async fn schema(&self, name: &SchemaName) -> Result<RegisteredSchema, SchemaError> {
         let call = |mut it: SchemasClient, request| async move { it.get_schema(request).await };
-        let (schema, _) = self.router().call_any(v1::GetSchemaRequest { name: convert::name(name) }, call).await?;
+        let context =
+            if let SchemaName::IdInContext { context, .. } = name { context.to_string() } else { String::new() };
+        let request = v1::GetSchemaRequest { name: convert::name(name), context };
+        let (schema, _) = self.router().call_any(request, call).await?;
         convert::registered(schema).ok_or(SchemaError::Malformed)
     }
 

@@ -47,7 +47,7 @@ impl NeedsRights for ChangeSchemas {
             SchemaChange::Configure { subject, .. } | SchemaChange::SetMode { subject, .. } => {
                 to_manage(subject.as_deref())
             }
-            SchemaChange::Restore(_) | SchemaChange::SkipIds => to_manage(None),
+            SchemaChange::Restore(_) | SchemaChange::SkipIds | SchemaChange::ReserveIds(_) => to_manage(None),
         }
     }
 
@@ -55,7 +55,9 @@ impl NeedsRights for ChangeSchemas {
         match self.change {
             SchemaChange::Register(_) | SchemaChange::AddStray(_) => "RegisterSchema",
             SchemaChange::Delete { .. } => "DeleteSchemas",
-            SchemaChange::Configure { .. } | SchemaChange::SetMode { .. } => "ConfigureSubject",
+            SchemaChange::Configure { .. } | SchemaChange::SetMode { .. } | SchemaChange::ReserveIds(_) => {
+                "ConfigureSubject"
+            }
             SchemaChange::Restore(_) | SchemaChange::SkipIds => "RestoreSchemas",
         }
     }
@@ -85,15 +87,17 @@ impl Change for ChangeSchemas {
                 format!("version={version} permanent={is_permanent}")
             }
             SchemaChange::Configure { config, .. } => {
-                let json = config.map(ConfigJson::of).unwrap_or_default();
+                let json = config.clone().map(ConfigJson::of).unwrap_or_default();
                 let unset = if config.is_some() { "same" } else { "default" };
                 let level = json.compatibility_level.as_deref().unwrap_or(unset);
                 let policy = json.compatibility_policy.as_deref().unwrap_or(unset);
                 let normalize = json.normalize.map_or_else(|| unset.to_owned(), |flag| flag.to_string());
-                format!("level={level} policy={policy} normalize={normalize}")
+                let others: String = json.others.keys().flat_map(|name| [" ", name, "=changed"]).collect();
+                format!("level={level} policy={policy} normalize={normalize}{others}")
             }
             SchemaChange::SetMode { mode, .. } => format!("mode={}", mode.map_or("default", Mode::name)),
             SchemaChange::Restore(registry) => format!("schemas={}", registry.schema_count()),
+            SchemaChange::ReserveIds(last) => format!("last_reserved_id={last}"),
             SchemaChange::SkipIds => "skip ids".to_owned(),
             SchemaChange::AddStray(stray) => format!("stray id={}", stray.id()),
         };

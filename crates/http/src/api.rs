@@ -24,7 +24,7 @@ const DESCRIPTION: &str = include_str!("openapi.json");
 
 const PUBLISH: &[&str] =
     &["ack", "partition", "bad_rows", "ttl", "delay", "deliver_at", "expected_offset", "offsets", "timeout"];
-const ROWS: &[&str] = &["key_field", "schema_version", "message", "extra"];
+const ROWS: &[&str] = &["key_field", "schema_version", "message", "extra", "dates", "utc_offset"];
 const CSV: &[&str] = &["delimiter", "decimal", "skip", "header", "columns", "types", "short_rows", "quotes"];
 const LINE_PROTOCOL: &[&str] = &["precision", "timestamp"];
 const JSON: &[&str] = &["split", "items", "as"];

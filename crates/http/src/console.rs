@@ -73,6 +73,7 @@ const FILES: &[(&str, &str)] = files![
     "queue_changes.js",
     "dead_letters.js",
     "schemas.js",
+    "difference.js",
     "cluster.js",
     "transactions.js",
     "access.js",
@@ -195,13 +196,21 @@ fn file(path: &str) -> Result<Response, Refusal> {
         Some("svg") => "image/svg+xml",
         _ => "text/html; charset=utf-8",
     };
-    Ok(([(header::CONTENT_TYPE, kind)], *content).into_response())
+    Ok(([(header::CONTENT_TYPE, kind)], served(content)).into_response())
+}
+
+/// A file without its indentation, and without the comments that have a line to themselves. Line numbers stay.
+/// No file may have a string of several lines.
+fn served(content: &str) -> String {
+    let is_comment =
+        |line: &str| line.starts_with("// ") || line.starts_with("/** ") && line.find("*/") == Some(line.len() - 2);
+    content.lines().map(str::trim_start).flat_map(|line| [if is_comment(line) { "" } else { line }, "\n"]).collect()
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
     fn all_files_together_are_small() {
-        assert!(super::FILES.iter().map(|(_, content)| content.len()).sum::<usize>() < 100 * 1024);
+        assert!(super::FILES.iter().map(|(_, content)| super::served(content).len()).sum::<usize>() < 100 * 1024);
     }
 }

@@ -86,7 +86,7 @@ pub(crate) async fn take(api: &Api, known: Known, head: &Parts) -> Result<Respon
         let start =
             format!(r#"{comma}{{"ticket":"{ticket}","tries":{tries},"stream":{stream},"partition":{partition}"#);
         json.extend_from_slice(start.as_bytes());
-        write_message(&record, &route.partition_subject, values, decoded_values.next().flatten(), &mut json);
+        write_message(&record, &route.partition_subject, values, decoded_values.next().unwrap_or_default(), &mut json);
         json.push(b'}');
     }
     json.extend_from_slice(format!("],\"lock_ms\":{}}}\n", lock.as_millis()).as_bytes());

@@ -14,7 +14,7 @@ mod socket;
 mod source;
 mod window;
 
-pub(crate) use decoder::{DecodedJson, DecodedValues, StreamRecord, decode_first};
+pub(crate) use decoder::{DecodedValues, StreamRecord, decode_first};
 pub(crate) use item::{Values, write_message};
 
 use std::sync::Arc;

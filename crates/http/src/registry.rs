@@ -13,6 +13,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use liftbridge_schemas::RegistryError;
+use liftbridge_schemas::confluent::without_default_context;
 use liftbridge_types::SchemaType;
 use metrics::counter;
 use percent_encoding::percent_decode_str;
@@ -108,7 +109,7 @@ async fn answer(State(api): State<Arc<Api>>, request: Request) -> Response {
     let Ok(parts) = parts else {
         return Failure::plain(StatusCode::BAD_REQUEST, "the path is not UTF-8").into_response();
     };
-    let path = Vec::from_iter(parts.iter().map(|part| &**part));
+    let path = Vec::from_iter(parts.iter().map(|part| without_default_context(part)));
     let answered = Box::pin(async { route(&Call::new(&api, &head, body).await?, head.method.as_str(), &path).await });
     let answered = answered.await;
     let code = answered.as_ref().map_or_else(|failure| failure.code, |_| StatusCode::OK.as_u16());
@@ -143,6 +144,8 @@ async fn route(call: &Call, method: &str, path: &[&str]) -> Answered {
         ("GET", ["associations", ..]) => json!([]),
         ("GET", ["schemas", "types"]) => json!(Vec::from_iter(SchemaType::ALL.iter().map(|it| it.name()))),
         ("GET", ["v1", "metadata", "id"]) => reading::cluster_id(call)?,
+        ("GET", ["v1", "metadata", "version"]) => reading::server_version(call)?,
+        ("GET", ["subjects", subject, "metadata"]) => reading::by_metadata(call, subject).await?,
         ("GET", ["schemas"]) => return reading::schemas(call).await,
         ("GET", ["schemas", kind @ ("ids" | "guids"), id, rest @ ..]) if rest.len() < 2 => {
             return reading::by_id(call, kind, id, rest.first().copied()).await;

@@ -2,6 +2,7 @@
 
 mod columns;
 mod export;
+mod field_names;
 mod fields;
 mod header;
 mod options;
@@ -21,6 +22,7 @@ use crate::bad_row::{Fault, Reach};
 use crate::key_field;
 use crate::syntax::{Draft, Input, Step, Syntax, too_long};
 use columns::Columns;
+use field_names::FieldNames;
 use fields::{Dialect, Field, Split};
 use quoting::Quoting;
 use sample::Sample;
@@ -89,8 +91,17 @@ impl Csv {
             return Ok(Some(Step::Short));
         }
         let named = self.key_field.as_ref().or(self.options.id_column.as_ref());
-        let found = |name: &String| sample.header_with(name, self.options.delimiter, dialect.has_quoting);
-        if let Some(title_bytes @ 1..) = named.filter(|_| is_detected).and_then(found) {
+        let fields = FieldNames::new(&self.options.field_names);
+        let count_known = |row: &[String]| {
+            let called = named.and_then(|name| columns::called(name, row).first().copied());
+            (0..row.len()).filter(|column| called == Some(*column) || fields.find(&row[*column]).is_some()).count()
+        };
+        let knows_names = named.is_some() || !self.options.field_names.is_empty();
+        if is_detected
+            && knows_names
+            && let Some(title_bytes @ 1..) =
+                sample.header_with(count_known, self.options.delimiter, dialect.has_quoting)
+        {
             return Ok(Some(Step::Passed(title_bytes)));
         }
         if self.options.delimiter.is_none()

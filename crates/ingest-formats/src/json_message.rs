@@ -44,6 +44,10 @@ pub struct JsonMessage<'a> {
     _timestamp: Option<IgnoredAny>,
     #[serde(rename = "schema_id")]
     _schema_id: Option<IgnoredAny>,
+    #[serde(rename = "key_json")]
+    _key_json: Option<IgnoredAny>,
+    #[serde(rename = "key_schema_id")]
+    _key_schema_id: Option<IgnoredAny>,
     #[serde(rename = "decode_error")]
     _decode_error: Option<IgnoredAny>,
     #[serde(rename = "subject")]

@@ -57,6 +57,9 @@ pub const QUEUE_OWNERS_LEVEL: u32 = 16;
 
 /// The feature level of delayed delivery, order by key and paused queues, and of tickets that outlast a restart.
 pub const DELAYS_LEVEL: u32 = 17;
+/// The feature level of a subject's compatibility group, its metadata and rules for new versions, and the mode
+/// `READONLY_OVERRIDE`.
+pub const SUBJECT_SETTINGS_LEVEL: u32 = 19;
 
 /// The feature level from which a cluster may have a registry of schemas, and streams that are checked.
 pub const SCHEMAS_LEVEL: u32 = 14;

@@ -87,8 +87,8 @@ pub use command::{
     LOST_PARTITIONS_MAX, LeaveGroup, LinkCommand, MarkInternal, Member, MoveLeader, OPERATIONS_LEVEL, OWNERS_LEVEL,
     OpenProducer, PARTITIONS_PER_STREAM_MAX, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL, PartitionName, PauseStream,
     PreferLeader, QUEUE_OWNERS_LEVEL, QUEUES_LEVEL, QUEUES_MAX, REPAIRS_LEVEL, RegisterBroker, ReleaseProducerNames,
-    RemoveBroker, ReplicaCount, ReportCoordinator, ReportLoss, ResumeStream, SCHEMAS_LEVEL, SetMaintenance,
-    SetReadonly, SetReplicaCount, TRANSACTIONS_LEVEL, TrimPartition,
+    RemoveBroker, ReplicaCount, ReportCoordinator, ReportLoss, ResumeStream, SCHEMAS_LEVEL, SUBJECT_SETTINGS_LEVEL,
+    SetMaintenance, SetReadonly, SetReplicaCount, TRANSACTIONS_LEVEL, TrimPartition,
 };
 pub use encryption_at_rest::{EncryptionAtRest, RewrapMetadataError, metadata_keys_in_use};
 pub use framed_file::FramedReadError;

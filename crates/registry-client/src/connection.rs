@@ -61,15 +61,43 @@ pub struct RegistryConfig {
 pub struct RegistryFailure {
     /// The `error_code` of the answer, if the registry has refused.
     pub code: Option<u64>,
+    /// The id of a schema that the registry has given, and that cannot be used.
+    pub schema_id: Option<i32>,
+    /// The status of the answer, if there was one.
+    pub(crate) status: Option<StatusCode>,
     /// Set if the registry limits the rate of requests.
     retry_after: Option<Duration>,
     text: String,
 }
 
 impl RegistryFailure {
+    /// Whether the registry has refused what this request has in it. Other requests may still succeed.
+    pub fn concerns_content(&self) -> bool {
+        matches!(
+            self.status,
+            Some(
+                StatusCode::BAD_REQUEST
+                    | StatusCode::CONFLICT
+                    | StatusCode::PAYLOAD_TOO_LARGE
+                    | StatusCode::UNPROCESSABLE_ENTITY
+            )
+        )
+    }
+
+    /// The registry has given a schema that cannot be used here.
+    pub(crate) fn unusable_schema(schema_id: Option<i32>, reason: impl fmt::Display) -> Self {
+        Self { schema_id, status: Some(StatusCode::UNPROCESSABLE_ENTITY), ..Self::new(reason) }
+    }
+
     pub(crate) fn new(text: impl fmt::Display) -> Self {
         let printable = text.to_string().replace(char::is_control, " ");
-        Self { code: None, retry_after: None, text: printable.chars().take(REASON_CHARACTERS_MAX).collect() }
+        Self {
+            code: None,
+            status: None,
+            schema_id: None,
+            retry_after: None,
+            text: printable.chars().take(REASON_CHARACTERS_MAX).collect(),
+        }
     }
 }
 
@@ -127,6 +155,11 @@ impl RegistryClient {
     /// Its address.
     pub fn url(&self) -> &str {
         self.url.as_str().trim_end_matches('/')
+    }
+
+    /// The context in its address, such as `.prod`.
+    pub(crate) fn context(&self) -> Option<&str> {
+        self.url().rsplit_once("/contexts/").map(|(_, context)| context.trim_matches(':'))
     }
 
     /// `None` if the registry says that it has no such thing.
@@ -203,6 +236,7 @@ impl RegistryClient {
         let reason = format!("{}. {}", answer.status(), refusal["message"].as_str().unwrap_or_default());
         Err(RegistryFailure {
             code: refusal["error_code"].as_u64(),
+            status: Some(answer.status()),
             retry_after: retry_after(&answer),
             ..failed(&reason.trim_end_matches([' ', '.']))
         })

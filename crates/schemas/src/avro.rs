@@ -42,6 +42,8 @@ struct Type {
     /// Full names.
     aliases: Vec<String>,
     logical: Option<Logical>,
+    /// Whether `logical` comes from Debezium's name for the type.
+    is_debeziums: bool,
 }
 
 #[derive(Debug)]
@@ -87,6 +89,13 @@ struct Field {
 impl Avro {
     pub(crate) fn name(&self) -> &str {
         &self.types[self.root].name
+    }
+
+    pub(crate) fn forget_debeziums_names(&mut self) {
+        for own in self.types.iter_mut().filter(|own| own.is_debeziums) {
+            own.logical = None;
+        }
+        self.wrapped = decode::wrapped_branches(&self.types);
     }
 
     /// The order of a record's fields decides its bytes, so it always counts.

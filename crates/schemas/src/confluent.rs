@@ -1,10 +1,13 @@
 //! The JSON of Confluent's REST API. Members that are null or unknown are ignored.
 
-use liftbridge_types::{RegisteredSchema, SchemaDefinition, SchemaReference, SchemaType, SubjectVersion};
+use liftbridge_types::{RegisteredSchema, SchemaDefinition, SchemaName, SchemaReference, SchemaType, SubjectVersion};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
-use crate::registry::{Code, Config, Level, RegistryError};
+use crate::registry::{Code, Config, ContractSettings, Level, RegistryError};
+
+/// The most bytes of one setting of a subject, as JSON.
+const SETTING_BYTES_MAX: usize = 64 * 1024;
 
 /// A schema in a request or an answer.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -124,6 +127,8 @@ pub struct ConfigJson {
     pub compatibility_policy: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub normalize: Option<bool>,
+    #[serde(flatten)]
+    pub others: Map<String, Value>,
 }
 
 impl ConfigJson {
@@ -136,13 +141,57 @@ impl ConfigJson {
                 .is_lenient
                 .map(|is_lenient| if is_lenient { "LENIENT" } else { "STRICT" }.to_owned()),
             normalize: config.normalizes,
+            others: config.contract.0,
         }
+    }
+
+    /// Reads either form.
+    ///
+    /// # Errors
+    /// When the text is no such JSON.
+    pub fn parse(json: &str) -> Result<Self, RegistryError> {
+        serde_json::from_str(json).map_err(|_| Code::BadLevel.because("the settings are not the JSON of `PUT /config`"))
+    }
+
+    /// Its JSON.
+    pub fn text(&self) -> String {
+        serde_json::json!(self).to_string()
     }
 
     /// The form of a request.
     #[must_use]
     pub fn as_change(self) -> Self {
         Self { compatibility: self.compatibility_level, compatibility_level: None, ..self }
+    }
+
+    /// Takes out the settings of Confluent's that this registry cannot carry out, and returns their names.
+    pub fn take_unsupported(&mut self) -> Vec<String> {
+        let names = Vec::from_iter(self.unsupported().map(str::to_owned));
+        self.others.retain(|name, value| ContractSettings::has_setting(name) && !value.is_null());
+        names
+    }
+
+    fn unsupported(&self) -> impl Iterator<Item = &str> {
+        let is_unsupported = |(name, value): &(&String, &Value)| match name.as_str() {
+            "alias" | "aliasForDeks" => !value.is_null() && *value != "",
+            "validateFields" | "validateRules" => **value == true || *value == "true",
+            "validateNewSchemas" => **value == false || *value == "false",
+            _ => false,
+        };
+        self.others.iter().filter(is_unsupported).map(|(name, _)| name.as_str())
+    }
+
+    fn contract(&self) -> Result<ContractSettings, RegistryError> {
+        let mut contract = ContractSettings::default();
+        for (name, value) in self.others.iter().filter(|(name, _)| ContractSettings::has_setting(name)) {
+            let has_its_type = if name == ContractSettings::GROUP { value.is_string() } else { value.is_object() };
+            if !value.is_null() && (!has_its_type || value.to_string().len() > SETTING_BYTES_MAX) {
+                return Err(Code::BadLevel
+                    .because(format_args!("`{name}` has the wrong type, or more than {SETTING_BYTES_MAX} bytes")));
+            }
+            contract.0.insert(name.clone(), if value == "" { Value::Null } else { value.clone() });
+        }
+        Ok(contract)
     }
 
     /// Whether its level is `NONE`.
@@ -153,16 +202,43 @@ impl ConfigJson {
     /// What it says, in either form.
     ///
     /// # Errors
-    /// When the level or the policy is unknown.
+    /// When a setting is invalid, or this registry cannot carry it out.
     pub fn config(&self) -> Result<Config, RegistryError> {
+        if let Some(name) = self.unsupported().next() {
+            return Err(Code::BadLevel.because(format_args!("this registry does not have the setting `{name}`")));
+        }
         let level = self.compatibility.as_ref().or(self.compatibility_level.as_ref());
         let is_lenient = match self.compatibility_policy.as_deref().map(str::to_ascii_uppercase).as_deref() {
             None => None,
             Some(policy @ ("STRICT" | "LENIENT")) => Some(policy == "LENIENT"),
             Some(_) => return Err(Code::BadLevel.because("a policy is `STRICT` or `LENIENT`")),
         };
-        Ok(Config { level: level.map(|name| Level::named(name)).transpose()?, is_lenient, normalizes: self.normalize })
+        Ok(Config {
+            level: level.map(|name| Level::named(name)).transpose()?,
+            is_lenient,
+            normalizes: self.normalize,
+            contract: self.contract()?,
+        })
     }
+}
+
+/// The context of a subject such as `:.prod:orders-value`. `None` for the default context.
+pub fn context_of_subject(subject: &str) -> Option<&str> {
+    let (context, _) = subject.strip_prefix(':')?.split_once(':')?;
+    (context.len() > 1 && context.starts_with('.')).then_some(context)
+}
+
+/// The context that a schema is asked for in.
+pub fn context_of(name: &SchemaName) -> Option<&str> {
+    match name {
+        SchemaName::IdInContext { context, .. } => Some(context),
+        _ => context_of_subject(name.subject()?),
+    }
+}
+
+/// `:.:orders-value` is the subject `orders-value`.
+pub fn without_default_context(subject: &str) -> &str {
+    subject.strip_prefix(":.:").unwrap_or(subject)
 }
 
 /// A guid with its hyphens.

@@ -6,6 +6,18 @@ use serde::{Deserialize, Serialize};
 const DEPTH_MAX: usize = 12;
 /// So have the values after this many. Types that name each other can make a small schema very wide.
 const PARTS_MAX: usize = 2000;
+/// A name counts as one more value for each so many bytes.
+const NAME_BYTES_PER_PART: usize = 256;
+
+/// What becomes of the types that only a name marks, such as Debezium's times and Confluent's decimals.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NamedTypes {
+    /// They are times and numbers.
+    Decoded,
+    /// They stay the counts, texts and records that store them.
+    Stored,
+}
 
 /// The type of a value. Each value may also be null. The comments say how it is written in decoded JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,8 +58,19 @@ pub enum DataType {
     Map(Box<Self>),
     /// An object with these members. There is at least one.
     Record(Vec<DataField>),
-    /// Any JSON: a choice of several types, or a type that contains itself.
+    /// One of at least two types.
+    Union(Vec<Branch>),
+    /// Any JSON, or a type that contains itself.
     Json,
+}
+
+/// One type of a [`DataType::Union`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Branch {
+    /// If set, a value is an object with this one member. Otherwise the kind of its JSON tells the branch.
+    pub wrapper: Option<String>,
+    /// Its type.
+    pub data_type: DataType,
 }
 
 /// A member of a [`DataType::Record`].
@@ -55,14 +78,42 @@ pub enum DataType {
 pub struct DataField {
     /// Its name.
     pub name: String,
+    /// In a table: the field whose values it has, if that has another name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
     /// Its type.
     pub data_type: DataType,
 }
 
 impl DataType {
+    /// The type of decimals that each have a scale of their own.
+    pub(crate) const ANY_DECIMAL: Self = Self::Decimal { precision: 38, scale: 18 };
+
+    pub(crate) fn union(branches: impl IntoIterator<Item = Branch>) -> Self {
+        let mut branches = Vec::from_iter(branches);
+        if branches.len() > 1 {
+            Self::Union(branches)
+        } else {
+            branches.pop().map_or(Self::Json, |only| only.data_type)
+        }
+    }
+
+    /// Adds the names that columns of CSV can have, such as `address.zip`.
+    pub(crate) fn add_paths(&self, prefix: &str, paths: &mut Vec<String>) {
+        let Self::Record(fields) = self else { return };
+        for field in fields.iter().filter(|field| prefix.len() + field.name.len() < NAME_BYTES_PER_PART) {
+            let path = format!("{prefix}{}", field.name);
+            field.data_type.add_paths(&format!("{path}."), paths);
+            paths.push(path);
+        }
+    }
+
     pub(crate) fn record<'a>(fields: impl IntoIterator<Item = (&'a str, Self)>) -> Self {
-        let fields =
-            Vec::from_iter(fields.into_iter().map(|(name, data_type)| DataField { name: name.to_owned(), data_type }));
+        let fields = Vec::from_iter(fields.into_iter().map(|(name, data_type)| DataField {
+            name: name.to_owned(),
+            source: None,
+            data_type,
+        }));
         if fields.is_empty() { Self::Json } else { Self::Record(fields) }
     }
 }
@@ -76,6 +127,12 @@ pub(crate) struct TypeWalk<T> {
 impl<T: PartialEq> TypeWalk<T> {
     pub(crate) const fn new() -> Self {
         Self { open: Vec::new(), part_count: 0 }
+    }
+
+    /// Counts a name that is copied into a type.
+    pub(crate) fn name<'a>(&mut self, name: &'a str) -> &'a str {
+        self.part_count += name.len() / NAME_BYTES_PER_PART;
+        name
     }
 
     /// What `find` gives for a type, unless the walk is within this type already, or has gone too far.
@@ -116,8 +173,9 @@ mod tests {
             {"name": "either", "type": ["int", "string"]},
             {"name": "parent", "type": ["null", "Order"]}]}"#;
         let price = json!({"decimal": {"precision": 9, "scale": 2}});
+        let either = json!({"union": [{"wrapper": null, "data_type": "int"}, {"wrapper": null, "data_type": "text"}]});
         let expected =
-            json!({"at": "instant", "price": price, "tags": {"list": "text"}, "either": "json", "parent": "json"});
+            json!({"at": "instant", "price": price, "tags": {"list": "text"}, "either": either, "parent": "json"});
         assert_eq!(fields(SchemaType::Avro, text), expected);
     }
 

@@ -1,11 +1,11 @@
-//! Turns the values of a stream into JSON.
+//! Turns the values and keys of a stream into JSON.
 
 use std::sync::Arc;
 
 use liftbridge_types::{SchemaCheck, SchemaName, SchemaType};
 
 use crate::data_type::DataType;
-use crate::framing::Part;
+use crate::framing::{Part, name_of_id};
 use crate::language::RecordType;
 use crate::lookup::{ResolvedSchema, SchemaLookup, ValidateError};
 use crate::validator::PartRule;
@@ -21,17 +21,83 @@ pub struct Decoded {
     pub json: String,
 }
 
+/// What schemas say about a message.
+#[derive(Clone, Debug, Default)]
+pub struct DecodedMessage {
+    /// `None` if the key has no schema, or does not fit it.
+    pub key: Option<Decoded>,
+    /// The value, or why it has no JSON. `None` for a tombstone.
+    pub value: Option<Result<Decoded, String>>,
+}
+
 /// Decodes each value that names a schema, also in a stream without checks.
 #[derive(Clone, Debug, Default)]
 pub struct Decoder {
     /// The stream's rule, if its values have no ids.
     plain: Option<Arc<PartRule>>,
+    /// The context of the stream's subject.
+    context: Option<String>,
+}
+
+/// Decodes the keys that have a schema.
+#[derive(Clone, Debug)]
+pub struct KeyDecoder {
+    decoder: Decoder,
+    /// Set if the stream does not check its keys. A plain number of eight bytes also looks like an id with data, so ids
+    /// then count only if the registry has this subject.
+    usual_subject: Option<SchemaName>,
+}
+
+impl KeyDecoder {
+    /// For a stream with this rule for keys, and this decoder of values.
+    pub fn new(stream: &str, rule: Option<Arc<PartRule>>, values: &Decoder) -> Self {
+        if rule.is_some() {
+            return Self { decoder: Decoder::new(rule), usual_subject: None };
+        }
+        let context = values.context.clone();
+        let prefix = context.as_ref().map(|context| format!(":{context}:")).unwrap_or_default();
+        Self {
+            decoder: Decoder { plain: None, context },
+            usual_subject: Some(SchemaName::Latest(format!("{prefix}{stream}-key"))),
+        }
+    }
+
+    /// The decoder for a key. `None` if the key has no schema.
+    ///
+    /// # Errors
+    /// See [`ValidateError`].
+    pub fn for_key(&self, key: Part<'_>, answers: &dyn SchemaLookup) -> Result<Option<&Decoder>, ValidateError> {
+        let has_schema = match &self.usual_subject {
+            Some(subject) if key.header.is_none() => {
+                SchemaName::id_in(key.bytes).is_some_and(|id| id > 0)
+                    && answers.find(subject).ok_or_else(|| ValidateError::NeedsLookup(subject.clone()))?.found.is_some()
+            }
+            _ => self.decoder.expects_schema(key),
+        };
+        Ok(has_schema.then_some(&self.decoder))
+    }
+
+    /// The decoder of the keys that have a schema.
+    pub fn decoder(&self) -> &Decoder {
+        &self.decoder
+    }
+
+    /// The subject that [`Self::for_key`] may ask for.
+    pub fn usual_subject(&self) -> Option<&SchemaName> {
+        self.usual_subject.as_ref()
+    }
 }
 
 impl Decoder {
     /// For a stream with this rule for values.
     pub fn new(rule: Option<Arc<PartRule>>) -> Self {
-        Self { plain: rule.filter(|rule| rule.check == SchemaCheck::Plain) }
+        let context = rule.as_ref().and_then(|rule| rule.context.clone());
+        Self { plain: rule.filter(|rule| rule.check == SchemaCheck::Plain), context }
+    }
+
+    /// The schema that a value names.
+    pub fn schema_name(&self, value: Part<'_>) -> Option<SchemaName> {
+        value.framed(self.context.as_deref()).map(|framed| framed.name)
     }
 
     /// Asks only for the first schema that [`Self::decode`] needs, which is cheap.
@@ -39,7 +105,7 @@ impl Decoder {
     /// # Errors
     /// See [`ValidateError`].
     pub fn prepare(&self, value: Part<'_>, answers: &dyn SchemaLookup) -> Result<(), ValidateError> {
-        match (value.schema_name(), &self.plain) {
+        match (self.schema_name(value), &self.plain) {
             (Some(name), _) => ResolvedSchema::named(&name, answers).map(drop),
             (None, Some(rule)) => {
                 let latest = rule.latest(answers)?;
@@ -68,11 +134,14 @@ impl Decoder {
     /// # Errors
     /// See [`ValidateError`].
     pub fn data_type(
+        &self,
         schema_id: i32,
         record: RecordType,
         answers: &dyn SchemaLookup,
     ) -> Result<DataType, ValidateError> {
-        Ok(ResolvedSchema::named(&SchemaName::Id(schema_id), answers)?.compiled()?.data_type(record))
+        Ok(ResolvedSchema::named(&name_of_id(schema_id, self.context.as_deref()), answers)?
+            .compiled()?
+            .data_type(record))
     }
 
     /// One value.
@@ -80,7 +149,7 @@ impl Decoder {
     /// # Errors
     /// See [`ValidateError`].
     pub fn decode(&self, value: Part<'_>, answers: &dyn SchemaLookup) -> Result<Decoded, ValidateError> {
-        let Some(framed) = value.framed() else {
+        let Some(framed) = value.framed(self.context.as_deref()) else {
             let rule = self.plain.as_ref().ok_or_else(|| value.unnamed("value", ""))?;
             return rule.with_versions(&*rule.latest(answers)?, answers, |schema_id, schema, record| {
                 Ok(Decoded { schema_id, record, json: schema.decode(record, value.bytes)? })

@@ -80,6 +80,11 @@ impl Encoder {
         self.schema.is_costly_to_encode
     }
 
+    /// The names that the columns of CSV can have, such as `address.zip`.
+    pub fn field_names(&self) -> Vec<String> {
+        self.schema.field_names(self.record)
+    }
+
     /// The id of its schema.
     pub fn id(&self) -> i32 {
         self.id

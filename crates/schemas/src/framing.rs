@@ -40,13 +40,16 @@ pub(crate) struct Framed<'a> {
 impl<'a> Part<'a> {
     /// The schema that it names.
     pub fn schema_name(self) -> Option<SchemaName> {
-        self.framed().map(|framed| framed.name)
+        self.framed(None).map(|framed| framed.name)
     }
 
+    /// `context` is that of the stream's subject.
     #[inline]
-    pub(crate) fn framed(self) -> Option<Framed<'a>> {
+    pub(crate) fn framed(self, context: Option<&str>) -> Option<Framed<'a>> {
         let (name, rest) = match self.header.unwrap_or(self.bytes).split_first()? {
-            (0, rest) => rest.split_first_chunk().map(|(id, rest)| (SchemaName::Id(i32::from_be_bytes(*id)), rest))?,
+            (0, rest) => {
+                rest.split_first_chunk().map(|(id, rest)| (name_of_id(i32::from_be_bytes(*id), context), rest))?
+            }
             (1, rest) if self.header.is_some() => {
                 rest.split_first_chunk().map(|(guid, rest)| (SchemaName::Guid(u128::from_be_bytes(*guid)), rest))?
             }
@@ -73,6 +76,14 @@ impl<'a> Framed<'a> {
     pub(crate) fn open(&self, schema: &Schema) -> Result<(RecordType, &'a [u8]), Mismatch> {
         let mut input = Input(self.rest);
         Ok((schema.read_record_type(&mut input)?, self.apart.unwrap_or(input.0)))
+    }
+}
+
+#[inline]
+pub(crate) fn name_of_id(id: i32, context: Option<&str>) -> SchemaName {
+    match context {
+        None => SchemaName::Id(id),
+        Some(context) => SchemaName::IdInContext { id, context: context.into() },
     }
 }
 

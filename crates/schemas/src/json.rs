@@ -31,10 +31,10 @@ use self::documents::Documents;
 use self::value_schemas::ValueSchemas;
 use crate::budget::Budget;
 use crate::bundle::Import;
-use crate::data_type::{DataType, TypeWalk};
+use crate::data_type::{DataType, NamedTypes, TypeWalk};
 use crate::input::Items;
 use crate::language::Forms;
-use crate::limits::{JSON_BYTES_MAX, VALUE_STEPS_MAX};
+use crate::limits::JSON_BYTES_MAX;
 use crate::mismatch::{InvalidSchema, Mismatch};
 use crate::row::Cell;
 
@@ -51,6 +51,7 @@ pub(crate) struct JsonSchema {
     /// The deepest nesting of a value. A deeper one could overflow the stack in its check.
     depth_max: usize,
     pub(crate) pattern_bytes: usize,
+    pub(crate) named_types: NamedTypes,
 }
 
 impl JsonSchema {
@@ -89,7 +90,13 @@ impl JsonSchema {
             Checker::costly(&documents, &estimate, estimate.step_costs(applied))
         };
         let checker = built.map_err(|error| InvalidSchema::new(at_its_field(Mismatch::new(&error), &error)))?;
-        Ok(Self { documents, checker, depth_max, pattern_bytes: estimate.pattern_bytes() })
+        Ok(Self {
+            documents,
+            checker,
+            depth_max,
+            pattern_bytes: estimate.pattern_bytes(),
+            named_types: NamedTypes::Decoded,
+        })
     }
 
     pub(crate) fn is_costly(&self) -> bool {
@@ -105,8 +112,8 @@ impl JsonSchema {
         Forms { stored: text.to_owned(), canonical, normalized: self.documents.root().value.to_string() }
     }
 
-    pub(crate) fn data_type(&self) -> DataType {
-        ValueSchemas::of([self.documents.root()], &Budget::new(VALUE_STEPS_MAX)).data_type(&mut TypeWalk::new())
+    pub(crate) fn data_type(&self, budget: &Budget) -> DataType {
+        ValueSchemas::of([self.documents.root()], budget).data_type(self.named_types, &mut TypeWalk::new())
     }
 
     pub(crate) fn title(&self) -> &str {

@@ -36,6 +36,7 @@ mod json;
 mod language;
 mod limits;
 mod lookup;
+mod message_indexes;
 mod mismatch;
 mod numbers;
 mod protobuf;
@@ -44,21 +45,25 @@ mod row;
 mod schema;
 #[cfg(test)]
 mod testing;
+mod times;
 mod validator;
 
 pub use bundle::Bundle;
-pub use data_type::{DataField, DataType};
-pub use decoder::{Decoded, Decoder};
+pub use data_type::{Branch, DataField, DataType, NamedTypes};
+pub use decoder::{Decoded, DecodedMessage, Decoder, KeyDecoder};
 pub use encoder::{Encoder, EncoderChoice};
 pub use framing::{KEY_ID_HEADER, Part, VALUE_ID_HEADER};
 pub use language::RecordType;
 pub use limits::TEXT_BYTES_MAX;
 pub use lookup::{LookupAnswer, ResolvedSchema, SchemaLookup, ValidateError};
+pub use message_indexes::{adopt_message_indexes, ambiguous_messages};
 pub use mismatch::{InvalidSchema, Mismatch};
+pub use protobuf::ClientLibrary;
 pub use registry::{
-    Change, Code, Config, Decision, Deleted, Entry, Imported, Level, Mode, Outcome, Record, Registration, Registry,
-    RegistryError, Stored, StrayVersion, View,
+    Change, Code, Config, ContractSettings, Decision, Deleted, Entry, Imported, Level, Mode, Outcome, Record,
+    Registration, Registry, RegistryError, Stored, StrayVersion, TextFormat, View, WantedVersion,
 };
 pub use row::RowRules;
 pub use schema::Schema;
+pub use times::{DateRules, Dates};
 pub use validator::{PartRule, Validation, Validator};

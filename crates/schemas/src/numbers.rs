@@ -102,6 +102,34 @@ impl BigInteger {
     }
 }
 
+/// A decimal that has a scale of its own, not that of its field.
+pub(crate) struct Decimal {
+    pub(crate) unscaled: BigInteger,
+    pub(crate) scale: i32,
+}
+
+impl Decimal {
+    /// It keeps the zeros at its end.
+    pub(crate) fn parse(text: &str) -> Result<Self, Mismatch> {
+        let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+        let decimals = mantissa.split_once('.').map_or(0, |(_, fraction)| fraction.len());
+        let scale = decimals.saturating_sub_signed(exponent.parse().map_err(|_| not_a_number())?);
+        if scale > DECIMAL_DIGITS_MAX {
+            return Err(out_of_range());
+        }
+        Ok(Self { unscaled: BigInteger::scaled(text, scale)?, scale: scale.try_into().map_err(|_| out_of_range())? })
+    }
+
+    /// `None` if it would have too many digits.
+    pub(crate) fn text(&self) -> Option<String> {
+        let places = Some(self.scale.unsigned_abs() as usize).filter(|places| *places <= DECIMAL_DIGITS_MAX)?;
+        if self.scale >= 0 {
+            return Some(self.unscaled.text(places));
+        }
+        Some(BigInteger::scaled(&self.unscaled.text(0), places).ok()?.text(0))
+    }
+}
+
 fn negate(bytes: &mut [u8]) {
     let mut carry = true;
     for byte in bytes.iter_mut().rev() {
@@ -143,7 +171,13 @@ pub(crate) fn float<T: FromStr + Copy + Into<f64> + LowerExp>(text: &str) -> Res
     if wide == 0.0 && significant_digits(text).next().is_some() {
         return Err(out_of_range());
     }
-    if wide.abs() >= CENTS_END && !reads_back(number, text) && BigInteger::scaled(text, 2).is_ok() {
+    let moves_by_a_cent = || text.parse().is_ok_and(|exact: f64| (exact - wide).abs() >= 0.01);
+    let is_short_double = size_of::<T>() == size_of::<f64>() && text.len() <= f64::DIGITS as usize;
+    if wide.abs() >= CENTS_END
+        && !is_short_double
+        && !reads_back(number, text)
+        && (BigInteger::scaled(text, 2).is_ok() || moves_by_a_cent())
+    {
         return Err(Mismatch::new("the number has too many digits for a floating-point field"));
     }
     Ok(number)
@@ -194,7 +228,7 @@ mod tests {
 
     #[test]
     fn a_float_changes_no_id_and_no_amount_and_does_not_become_zero() {
-        for text in ["16777217.0", "1.6777217e7", "1234567.89", "-1234567.890", "1e-50"] {
+        for text in ["16777217.0", "1.6777217e7", "1234567.89", "-1234567.890", "16777217.001", "1e-50"] {
             assert!(float::<f32>(text).is_err(), "{text}");
         }
         for text in ["9007199254740993.0", "99999999999999.99", "1e-400"] {

@@ -1,6 +1,7 @@
 //! Protobuf files. `protox` compiles them, and `prost-reflect` has their descriptors.
 
 mod check;
+mod clients;
 mod compatibility;
 mod compile_cost;
 mod data_type;
@@ -9,7 +10,10 @@ mod decode_cost;
 mod encode;
 mod files;
 mod guard;
+mod named_types;
+pub(crate) mod outline;
 mod print;
+mod similar_names;
 #[cfg(test)]
 mod tests;
 
@@ -18,9 +22,12 @@ use base64::engine::general_purpose::STANDARD;
 use prost_reflect::FileDescriptor;
 
 use self::check::{FileLayouts, Layout};
-use self::print::Order;
+pub use self::clients::ClientLibrary;
+pub(crate) use self::clients::CountedEntries;
+use self::print::Style;
 use crate::budget::Budget;
 use crate::bundle::Import;
+use crate::data_type::NamedTypes;
 use crate::input::{Input, write_count};
 use crate::language::{Forms, RecordType};
 use crate::mismatch::{InvalidSchema, Mismatch};
@@ -38,6 +45,7 @@ pub(crate) struct Protobuf {
     by_name: Vec<RecordType>,
     /// The most fields of one `oneof`.
     widest_oneof: usize,
+    pub(crate) named_types: NamedTypes,
 }
 
 impl Protobuf {
@@ -45,20 +53,20 @@ impl Protobuf {
         if text.trim().is_empty() {
             return Err(InvalidSchema::new("the schema is empty"));
         }
-        let files::Compiled { file, encoded } = files::compile(text, imports, budget)?;
+        let files::Compiled { file, encoded } = files::compile(&outline::as_counted(text), imports, budget)?;
         let FileLayouts { layouts, outermost } = Layout::of_all(&file);
         let oneofs = layouts.iter().flat_map(|layout| layout.descriptor.oneofs());
         let widest_oneof = oneofs.map(|oneof| oneof.fields().len()).max().unwrap_or(0);
         let mut by_name = Vec::from_iter((0..layouts.len()).map(RecordType));
         by_name.sort_by_key(|record| layouts[record.0].descriptor.full_name());
-        Ok(Self { file, encoded, layouts, outermost, by_name, widest_oneof })
+        Ok(Self { file, encoded, layouts, outermost, by_name, widest_oneof, named_types: NamedTypes::Decoded })
     }
 
     /// A descriptor is stored as text, because that is what most clients ask for.
     pub(crate) fn forms(&self, text: &str) -> Forms {
-        let canonical = print::file(&self.file, Order::AsWritten);
+        let canonical = print::file(&self.file, Style::AsWritten);
         let stored = if files::descriptor_in(text).is_some() { canonical.clone() } else { text.to_owned() };
-        Forms { stored, canonical, normalized: print::file(&self.file, Order::Sorted) }
+        Forms { stored, canonical, normalized: print::file(&self.file, Style::Sorted) }
     }
 
     pub(crate) fn serialized(&self) -> String {

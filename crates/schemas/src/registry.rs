@@ -2,6 +2,8 @@
 //!
 //! A change is decided on a state, and gives records. They must be stored right behind the last record of that state.
 
+mod candidate;
+mod contracts;
 mod deleting;
 mod error;
 mod matching;
@@ -19,14 +21,15 @@ use std::sync::Arc;
 
 use liftbridge_types::{SCHEMA_SUBJECT_BYTES_MAX, SchemaDefinition, SubjectVersion};
 
+pub use self::contracts::ContractSettings;
 use self::deleting::Deletion;
 pub use self::error::{Code, RegistryError};
 pub use self::record::Record;
 use self::record::RecordContent;
-pub use self::registering::{Imported, Registration};
+pub use self::registering::{Imported, Registration, WantedVersion};
 pub use self::settings::{Config, Level, Mode};
 pub use self::strays::StrayVersion;
-pub use self::view::View;
+pub use self::view::{TextFormat, View};
 use crate::hashes::{CachedHashes, Hash};
 
 /// What an id stands for.
@@ -134,6 +137,8 @@ pub enum Change {
     Restore(Arc<Registry>),
     /// Skips the ids that the source of a mirrored registry may have given out last.
     SkipIds,
+    /// Gives new schemas only ids above this one.
+    ReserveIds(i32),
     /// Adds a version that only the former source of this registry has.
     AddStray(Box<StrayVersion>),
 }
@@ -240,7 +245,7 @@ impl Registry {
                 let deletion = if *is_permanent { Deletion::Permanent } else { Deletion::Soft };
                 self.delete(subject, *version, deletion)
             }
-            Change::Configure { subject, config } => self.configure(subject, *config),
+            Change::Configure { subject, config } => self.configure(subject, config.clone()),
             Change::SetMode { subject, mode, is_forced } => {
                 if *mode == Some(Mode::Import) && !is_forced {
                     self.check_import_may_begin(subject)?;
@@ -249,6 +254,7 @@ impl Registry {
             }
             Change::Restore(old) => self.restore(old),
             Change::SkipIds => Ok(self.skip_ids()),
+            Change::ReserveIds(last) => Ok(self.reserve_ids(*last)),
             Change::AddStray(stray) => self.add_stray(stray),
         }?;
 
@@ -289,7 +295,19 @@ impl Change {
             Self::AddStray(stray) => Some(&stray.registration().subject),
             Self::Delete { subject, .. } => Some(subject),
             Self::Configure { subject, .. } | Self::SetMode { subject, .. } => subject.as_deref(),
-            Self::Restore(_) | Self::SkipIds => None,
+            Self::Restore(_) | Self::SkipIds | Self::ReserveIds(_) => None,
+        }
+    }
+
+    /// Whether it stores settings of contracts or the mode `READONLY_OVERRIDE`, which older servers do not know.
+    pub fn has_newer_settings(&self) -> bool {
+        let is_newer_config = |config: &Config| config.contract.is_used();
+        let is_newer_mode = |mode: &Mode| *mode == Mode::ReadOnlyOverride;
+        match self {
+            Self::Configure { config, .. } => config.iter().any(is_newer_config),
+            Self::SetMode { mode, .. } => mode.iter().any(is_newer_mode),
+            Self::Restore(old) => old.configs.values().any(is_newer_config) || old.modes.values().any(is_newer_mode),
+            _ => false,
         }
     }
 }

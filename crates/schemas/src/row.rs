@@ -1,7 +1,8 @@
 //! A row of JSON on its way into a schema. Numbers keep their digits.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use base64::Engine;
@@ -13,6 +14,7 @@ use serde_json::value::RawValue;
 use crate::limits::DEPTH_MAX;
 use crate::mismatch::Mismatch;
 use crate::numbers::is_special_float;
+use crate::times::DateRules;
 
 /// Room for so many members saves most rows a second allocation.
 const USUAL_MEMBERS: usize = 16;
@@ -34,6 +36,8 @@ pub struct RowRules {
     pub decimal_sign: Option<u8>,
     /// Whether a field that the schema lacks is left out. Otherwise its row is bad.
     pub drops_extra: bool,
+    /// How doubtful dates and times are read.
+    pub dates: DateRules,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -205,7 +209,7 @@ impl RowRules {
         };
 
         match text.bytes().find(|it| matches!(it, b'.' | b',')) {
-            Some(sign) if Some(sign) != self.decimal_sign => {
+            Some(sign) if self.decimal_sign.map_or_else(|| may_have_thousands(text), |own| own != sign) => {
                 Err(Mismatch::new("expected a number with the file's decimal sign: name it with the option `decimal`"))
             }
             Some(b',') => Ok(Cow::Owned(text.replace(',', "."))),
@@ -226,11 +230,45 @@ impl RowRules {
         Self { is_csv: false, ..self }
     }
 
+    /// Refuses a row whose names show a mistake, which dropping its extra fields would hide.
+    pub(crate) fn check_names(self, members: &[Member<'_>], is_field: impl Fn(&str) -> bool) -> Result<(), Mismatch> {
+        if self.is_csv
+            && let Some(first) = members.first()
+            && !members.iter().any(|member| is_field(&member.name))
+        {
+            let reason = "the schema has no such field, nor any other of these columns: if the header is further down, \
+                          say so with the option `skip`";
+            return Err(Mismatch::new(reason).within(&first.name));
+        }
+        if !self.drops_extra {
+            return Ok(());
+        }
+        let names = LazyCell::new(|| BTreeSet::from_iter(members.iter().map(|member| &*member.name)));
+        for Member { name, .. } in
+            members.iter().filter(|it| it.name.contains(char::is_uppercase) && !is_field(&it.name))
+        {
+            let lower = name.to_lowercase();
+            if is_field(&lower) && !names.contains(lower.as_str()) {
+                return Err(
+                    Mismatch::new(format_args!("the schema spells it `{lower}`, so it is not dropped")).within(name)
+                );
+            }
+        }
+        Ok(())
+    }
+
     pub(crate) fn extra(self, name: &str) -> Result<(), Mismatch> {
         let unknown =
             || Mismatch::new("the schema has no such field: the option `extra=drop` leaves it out").within(name);
         if self.drops_extra { Ok(()) } else { Err(unknown()) }
     }
+}
+
+/// Whether a point or a comma may stand between thousands, as in `1.234`.
+fn may_have_thousands(number: &str) -> bool {
+    number.trim_start_matches(['-', '+']).split_once(['.', ',']).is_some_and(|(whole, rest)| {
+        rest.contains(['.', ',']) || rest.len() == 3 && (1..=3).contains(&whole.len()) && whole != "0"
+    })
 }
 
 pub(crate) fn given_twice(name: &str) -> Mismatch {

@@ -6,7 +6,7 @@ use crate::avro::Avro;
 use crate::budget::Budget;
 use crate::bundle::Bundle;
 use crate::comparison::{Policy, Verdict};
-use crate::data_type::DataType;
+use crate::data_type::{DataType, NamedTypes};
 use crate::input::Input;
 use crate::json::JsonSchema;
 use crate::language::{Forms, RecordType};
@@ -20,6 +20,8 @@ const MEMORY_PER_BYTE: usize = 12;
 const MEMORY_BYTES_MIN: usize = 16 * 1024;
 /// The steps to copy and parse one byte of a text.
 const STEPS_PER_BYTE: usize = 8;
+/// The names of a schema's fields are listed on the thread of a connection.
+const FIELD_NAMES_STEPS_MAX: usize = 200_000;
 
 /// A schema with all that it refers to.
 #[derive(Debug)]
@@ -83,6 +85,18 @@ impl Schema {
         })
     }
 
+    /// A schema decodes these types unless it is told otherwise here.
+    #[must_use]
+    pub fn with_named_types(mut self, named_types: NamedTypes) -> Self {
+        match &mut self.language {
+            Language::Avro(avro) if named_types == NamedTypes::Stored => avro.forget_debeziums_names(),
+            Language::Avro(_) => {}
+            Language::Protobuf(file) => file.named_types = named_types,
+            Language::Json(json) => json.named_types = named_types,
+        }
+        self
+    }
+
     /// Its language.
     pub fn schema_type(&self) -> SchemaType {
         match self.language {
@@ -113,6 +127,16 @@ impl Schema {
         avro.written_out(&bundle.imports().ok()?, &Budget::new(STORED_SCHEMA_STEPS_MAX))
     }
 
+    /// The text of an Avro schema with the types of its references written out.
+    pub(crate) fn resolved(&self, bundle: &Bundle) -> Result<Option<String>, InvalidSchema> {
+        let Language::Avro(avro) = &self.language else { return Ok(None) };
+        avro.resolved(&bundle.imports()?, &Budget::new(STORED_SCHEMA_STEPS_MAX)).map(Some).map_err(InvalidSchema::new)
+    }
+
+    pub(crate) fn protobuf(&self) -> Option<&Protobuf> {
+        if let Language::Protobuf(file) = &self.language { Some(file) } else { None }
+    }
+
     /// Checks what only a new version must meet. Stored and imported ones have messages already.
     pub(crate) fn check_as_new(&self) -> Result<(), InvalidSchema> {
         let Language::Avro(avro) = &self.language else { return Ok(()) };
@@ -121,7 +145,7 @@ impl Schema {
 
     /// A Protobuf file as a `FileDescriptorProto` in base64.
     pub fn serialized(&self) -> Option<String> {
-        if let Language::Protobuf(file) = &self.language { Some(file.serialized()) } else { None }
+        self.protobuf().map(Protobuf::serialized)
     }
 
     /// Whether it reads all values of `writer`. The work is counted in `total`.
@@ -180,10 +204,20 @@ impl Schema {
 
     /// The type of a record's values.
     pub fn data_type(&self, record: RecordType) -> DataType {
+        self.data_type_within(record, VALUE_STEPS_MAX)
+    }
+
+    pub(crate) fn field_names(&self, record: RecordType) -> Vec<String> {
+        let mut paths = Vec::new();
+        self.data_type_within(record, FIELD_NAMES_STEPS_MAX).add_paths("", &mut paths);
+        paths
+    }
+
+    fn data_type_within(&self, record: RecordType, steps_max: usize) -> DataType {
         match &self.language {
             Language::Avro(avro) => avro.data_type(),
             Language::Protobuf(file) => file.data_type(record),
-            Language::Json(json) => json.data_type(),
+            Language::Json(json) => json.data_type(&Budget::new(steps_max)),
         }
     }
 
@@ -224,6 +258,14 @@ impl Schema {
         let budget = Budget::new(VALUE_STEPS_MAX);
         let is_field = |name: &str| matches!(&self.language, Language::Json(json) if json.has_property(name, &budget));
         let row = if rules.is_csv { Cell::parse(row)?.nested(&is_field)? } else { Cell::parse(row)? };
+        let takes_member = |name: &str| match &self.language {
+            Language::Avro(avro) => avro.takes_member(name),
+            Language::Protobuf(file) => file.takes_member(record, name),
+            Language::Json(json) => json.takes_member(name, &budget),
+        };
+        if let Cell::Object(members) = &row {
+            rules.check_names(members, takes_member)?;
+        }
         match &self.language {
             Language::Avro(avro) => avro.encode(&row, rules, &budget, value),
             Language::Protobuf(file) => file.encode(record, &row, rules, value),

@@ -11,10 +11,15 @@ use proptest::sample::Index;
 use crate::budget::Budget;
 use crate::comparison::{Policy, Verdict};
 use crate::language::Forms;
-use crate::{Bundle, InvalidSchema, Mismatch, RowRules, Schema};
+use crate::{Bundle, DateRules, InvalidSchema, Mismatch, RowRules, Schema};
 
-pub(crate) const JSON: RowRules = RowRules { is_csv: false, decimal_sign: None, drops_extra: false };
-pub(crate) const CSV: RowRules = RowRules { is_csv: true, decimal_sign: Some(b'.'), drops_extra: false };
+pub(crate) const JSON: RowRules = RowRules {
+    is_csv: false,
+    decimal_sign: None,
+    drops_extra: false,
+    dates: DateRules { dates: None, utc_offset: None },
+};
+pub(crate) const CSV: RowRules = RowRules { is_csv: true, decimal_sign: Some(b'.'), ..JSON };
 /// The verdict of a table for something that fits. Any other verdict is a part of the refusal.
 pub(crate) const FITS: &str = "";
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use liftbridge_types::{PartSettings, SchemaCheck, SchemaName, SchemaType, SubjectVersion};
 
+use crate::confluent::{context_of_subject, without_default_context};
 use crate::framing::Part;
 use crate::language::RecordType;
 use crate::lookup::{LookupAnswer, ResolvedSchema, SchemaLookup, ValidateError};
@@ -19,6 +20,8 @@ pub struct PartRule {
     pub(crate) check: SchemaCheck,
     /// The subject, cut where the name of the record belongs.
     pieces: Vec<String>,
+    /// The context of an outside registry that the subject names.
+    pub(crate) context: Option<String>,
     kind: PartKind,
 }
 
@@ -44,8 +47,10 @@ impl PartRule {
         if settings.check == SchemaCheck::Off {
             return None;
         }
-        let pieces = settings.subject.split('@').map(|piece| piece.replace('%', stream)).collect();
-        Some(Self { check: settings.check, pieces, kind: PartKind::Value })
+        let subject = without_default_context(&settings.subject);
+        let pieces = Vec::from_iter(subject.split('@').map(|piece| piece.replace('%', stream)));
+        let context = pieces.first().and_then(|start| context_of_subject(start)).map(str::to_owned);
+        Some(Self { check: settings.check, pieces, context, kind: PartKind::Value })
     }
 
     /// The same for keys.
@@ -173,7 +178,7 @@ impl Validator {
             return self.validate_plain(part, answers);
         }
         let Self { rule, last, is_cheap_only } = self;
-        let framed = part.framed().ok_or_else(|| {
+        let framed = part.framed(rule.context.as_deref()).ok_or_else(|| {
             let advice = if rule.kind == PartKind::Key {
                 ": use a serializer, or `--schema-key-check plain`"
             } else {

@@ -73,7 +73,7 @@ impl Cell {
                 Self::Decimal(decimal(text, precision, scale)?)
             }
             DataType::Bytes => Self::Bytes(STANDARD.decode(string?.as_bytes()).ok()?),
-            DataType::Date => Self::Int((text.parse::<NaiveDate>().ok()? - epoch.date()).num_days().try_into().ok()?),
+            DataType::Date => Self::Int((date(text)? - epoch.date()).num_days().try_into().ok()?),
             DataType::TimeOfDay => return micros(epoch.date().and_time(text.parse::<NaiveTime>().ok()?)),
             DataType::Instant => return micros(DateTime::parse_from_rfc3339(text).ok()?.naive_utc()),
             DataType::LocalTime => return micros(text.parse().ok()?),
@@ -84,6 +84,22 @@ impl Cell {
         };
         Some(Parsed { cell, is_exact: true })
     }
+}
+
+/// Protobuf's JSON has a `google.type.Date` as an object.
+fn date(text: &str) -> Option<NaiveDate> {
+    #[derive(serde::Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Parts {
+        year: std::num::NonZeroI32,
+        month: u32,
+        day: u32,
+    }
+    // JSON Schema lets any text pass as a date, and the parser would take `24-12-26` for the year 24.
+    text.parse().ok().filter(|_| text.find('-') == Some(4)).or_else(|| {
+        let Parts { year, month, day } = serde_json::from_str(text).ok()?;
+        NaiveDate::from_ymd_opt(year.get(), month, day)
+    })
 }
 
 fn micros(time: NaiveDateTime) -> Option<Parsed> {
@@ -100,6 +116,12 @@ pub(crate) fn is_large_integer(json: &str) -> bool {
     json.len() > DOUBLE_DIGITS
         && is_integer()
         && !json.parse::<i128>().is_ok_and(|whole| whole.unsigned_abs() <= DOUBLE_WHOLE_MAX)
+}
+
+/// Whether a value may have such an integer in any of its parts.
+pub(crate) fn has_large_integer(json: &str) -> bool {
+    json.len() > DOUBLE_DIGITS
+        && json.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '.').any(is_large_integer)
 }
 
 /// Only a string can be `NaN` or infinite.
@@ -159,5 +181,6 @@ mod tests {
         assert_eq!(parse(&DataType::Date, r#""1969-12-31""#), Some((Cell::Int(-1), true)));
         assert_eq!(parse(&DataType::TimeOfDay, r#""00:00:01.5""#), Some((Cell::Long(1_500_000), true)));
         assert_eq!(parse(&DataType::Date, "99999999"), None);
+        assert_eq!(parse(&DataType::Date, r#""24-12-26""#), None);
     }
 }

@@ -11,7 +11,8 @@ use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
 
 use crate::columns::Columns;
-use crate::layout::Placed;
+use crate::description::Description;
+use crate::layout::{Placed, PlacedCell, PlacedRow};
 use crate::row::{HEAD, Row, TAIL};
 
 /// The memory of the rows that wait for their row group.
@@ -28,31 +29,38 @@ pub(crate) struct ParquetFile {
 }
 
 impl ParquetFile {
-    pub(crate) fn create(path: &Path, fields: &[DataField], bytes_max: usize) -> Result<Self, ParquetError> {
-        let (head, tail) = (HEAD, TAIL);
-        let own = fields.iter().map(|it| (it.name.as_str(), &it.data_type));
-        let (head, tail) = (head.iter().map(|(name, it)| (*name, it)), tail.iter().map(|(name, it)| (*name, it)));
-        let (columns, schema) = Columns::new(head.chain(own).chain(tail))?;
+    pub(crate) fn create(
+        path: &Path,
+        fields: &[DataField],
+        prefix: &str,
+        bytes_max: usize,
+    ) -> Result<Self, ParquetError> {
+        let prefixed = |(name, data_type)| DataField { name: format!("{prefix}{name}"), source: None, data_type };
+        let all = [&HEAD.map(prefixed)[..], fields, &TAIL.map(prefixed)].concat();
+        let (columns, schema) = Columns::new(all.iter().map(|it| (it.name.as_str(), &it.data_type)))?;
         let properties = WriterProperties::builder().set_compression(Compression::SNAPPY).build();
         let writer = SerializedFileWriter::new(File::create(path)?, schema, Arc::new(properties))?;
         Ok(Self { writer, columns, field_count: fields.len(), bytes_max, is_full: false })
     }
 
-    /// `members` is `None` if the value is no object. Returns whether a part of the value is in the column `_rest`.
-    pub(crate) fn add(&mut self, row: &Row<'_>, members: Option<Vec<Placed<'_>>>) -> Result<bool, ParquetError> {
-        let (is_object, mut is_filled, mut rest) = (members.is_some(), vec![false; self.field_count], Vec::new());
-        for Placed { member, column, is_converted } in members.into_iter().flatten() {
-            let free = column.filter(|column| !std::mem::replace(&mut is_filled[*column], true));
-            let has_fitted =
-                free.map_or(member.json == "null", |column| self.columns.put_json(HEAD.len() + column, member.json));
-            if is_converted || !has_fitted {
+    /// Returns whether a part of the row is in the column `_rest`.
+    pub(crate) fn add(&mut self, row: &Row<'_>, placed: PlacedRow<'_>) -> Result<bool, ParquetError> {
+        let mut is_filled = vec![false; self.field_count];
+        let mut rest = Vec::new();
+        for Placed { member, cells, mut has_rest } in placed.members {
+            for PlacedCell { column, json } in cells {
+                let is_repeated = std::mem::replace(&mut is_filled[column], true);
+                has_rest |=
+                    if is_repeated { json != "null" } else { !self.columns.put_json(HEAD.len() + column, &json) };
+            }
+            if has_rest {
                 rest.push(member);
             }
         }
         for (column, _) in (HEAD.len()..).zip(is_filled).filter(|(_, is_filled)| !is_filled) {
             self.columns.put_json(column, "null");
         }
-        let tail = (HEAD.len() + self.field_count..).zip(row.content.tail(is_object.then_some(&rest)));
+        let tail = (HEAD.len() + self.field_count..).zip(row.content.tail(placed.is_object, &rest));
         (0..).zip(row.head()).chain(tail).for_each(|(column, cell)| self.columns.put_cell(column, cell));
         if self.columns.bytes() >= GROUP_BYTES_MAX.min(self.bytes_max) {
             self.write_group()?;
@@ -76,10 +84,11 @@ impl ParquetFile {
     }
 
     /// Makes the file durable, and returns its size.
-    pub(crate) fn finish(mut self) -> Result<u64, ParquetError> {
+    pub(crate) fn finish(mut self, description: &Description) -> Result<u64, ParquetError> {
         if self.columns.bytes() > 0 {
             self.write_group()?;
         }
+        self.writer.append_key_value_metadata(description.footer());
         let file = self.writer.into_inner()?;
         file.sync_all()?;
         Ok(file.metadata()?.len())

@@ -1,38 +1,29 @@
 //! The folder of an export. The name of each file has its partition and its first and last offset. A file gets that
 //! name when it is durable, so the names say how far the export has come.
+//!
+//! Empty files say the rest by their names. Spark and Arrow pass over names that begin with `_`, and Polars over
+//! empty files.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
-use std::io::{ErrorKind, Write as _};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use liftbridge_schemas::DataField;
 use liftbridge_types::Offset;
-use serde::{Deserialize, Serialize};
 
+use crate::description::Description;
 use crate::error::TableError;
-use crate::table::Source;
+use crate::options::{TableOptions, TimesOfDay};
 
-/// Spark and Arrow pass over files whose names begin with `_`.
-const DESCRIPTION: &str = "_export.json";
+const DESCRIPTION_OF_FORMAT_1: &str = "_export.json";
 const UNFINISHED: &str = "_unfinished.tmp";
-const NEW_DESCRIPTION: &str = "_export.tmp";
-const FORMAT: u32 = 1;
-
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Description {
-    format: u32,
-    stream: String,
-    /// In nanoseconds. It tells the stream from an earlier one of its name.
-    created: Option<i64>,
-    columns: Vec<DataField>,
-    /// The columns with an integer that a double would round.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    large_integers: BTreeSet<String>,
-    /// How far a partition was read, where that is beyond its files.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    passed: BTreeMap<u32, u64>,
-}
+/// The time at which the stream was created follows. It guards a folder that has no Parquet file.
+const STREAM_MARK: &str = "_stream-";
+/// The options, for a folder that has no Parquet file. The prefix follows the first of these names.
+const PREFIX_MARK: &str = "_column-prefix-";
+const TEXT_TIMES_MARK: &str = "_times-of-day-text";
+/// A partition follows, and how far it was read beyond its files.
+const PASSED_MARK: &str = "_passed-";
 
 #[derive(Debug)]
 pub(crate) struct Folder {
@@ -41,54 +32,70 @@ pub(crate) struct Folder {
     handle: File,
     description: Description,
     is_new: bool,
-    /// The offset after the last file of each partition.
-    ends: BTreeMap<u32, Offset>,
+    contents: Contents,
+}
+
+/// What the names in a folder say.
+#[derive(Debug, Default)]
+struct Contents {
+    /// The newest file of each partition.
+    last_files: BTreeMap<u32, FileName>,
+    passed: BTreeMap<u32, Offset>,
+    stream_mark: Option<String>,
+    options: TableOptions,
 }
 
 impl Folder {
-    pub(crate) fn open(path: &Path, source: &Source<'_>) -> Result<Self, TableError> {
+    pub(crate) fn open(
+        path: &Path,
+        stream: &str,
+        created: Option<i64>,
+        options: &TableOptions,
+    ) -> Result<Self, TableError> {
         let handle = fs::create_dir_all(path).and_then(|()| File::open(path)).map_err(TableError::at(path))?;
         handle.try_lock().map_err(|error| match error {
             TryLockError::WouldBlock => TableError::Locked(path.to_owned()),
             TryLockError::Error(error) => TableError::at(path)(error),
         })?;
-        let ends = find_ends(path).map_err(TableError::at(path))?;
+        let contents = Contents::of(path).map_err(TableError::at(path))?;
         let other = |other: String| Err(TableError::OtherExport { folder: path.to_owned(), other });
-        let created = source.created_at.map(liftbridge_types::Timestamp::as_nanos);
-        let found = read_description(&path.join(DESCRIPTION))?;
-        let is_new = found.is_none();
+        let stream_mark = format!("{STREAM_MARK}{}", created.unwrap_or_default());
+        let found = contents.newest_description(path)?;
+        let is_new = found.is_none() && contents.stream_mark.is_none();
         let description = match found {
-            Some(found) if found.stream != source.stream => return other(format!("stream `{}`", found.stream)),
+            Some(found) if found.stream != stream => return other(format!("stream `{}`", found.stream)),
             Some(found) if found.created != created => {
                 return other(format!("an earlier stream `{}`, or of another cluster's", found.stream));
             }
             Some(found) => found,
-            None if ends.is_empty() => Description {
-                format: FORMAT,
-                stream: source.stream.to_owned(),
-                created,
-                columns: Vec::new(),
-                large_integers: BTreeSet::new(),
-                passed: BTreeMap::new(),
-            },
-            None => return other(format!("an unknown stream, because `{DESCRIPTION}` is missing")),
+            None if !contents.last_files.is_empty() => {
+                return other(format!("an unknown stream, because `{DESCRIPTION_OF_FORMAT_1}` is missing"));
+            }
+            None if contents.stream_mark.as_ref().is_some_and(|mark| *mark != stream_mark) => {
+                return other("another stream".to_owned());
+            }
+            None => Description::new(stream, created, &contents.options.or(options)),
         };
-        let folder = Self { path: path.to_owned(), handle, description, is_new, ends };
-        if is_new {
-            folder.describe()?;
+        if !description.agrees_with(options) {
+            return other("this stream with other options".to_owned());
         }
-        match fs::remove_file(folder.unfinished()) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(TableError::at(&folder.unfinished())(error)),
-            _ => Ok(folder),
+        let mut folder = Self { path: path.to_owned(), handle, description, is_new, contents };
+        folder.remove(UNFINISHED)?;
+        folder.mark(&stream_mark)?;
+        if let Some(prefix) = &options.column_prefix {
+            folder.mark(&format!("{PREFIX_MARK}{prefix}"))?;
         }
+        if options.times_of_day == Some(TimesOfDay::Text) {
+            folder.mark(TEXT_TIMES_MARK)?;
+        }
+        for (partition, end) in std::mem::take(&mut folder.description.passed) {
+            folder.pass(partition, Offset::new(end))?;
+        }
+        Ok(folder)
     }
 
-    pub(crate) fn columns(&self) -> &[DataField] {
-        &self.description.columns
-    }
-
-    pub(crate) fn large_integers(&self) -> &BTreeSet<String> {
-        &self.description.large_integers
+    pub(crate) fn description(&self) -> &Description {
+        &self.description
     }
 
     pub(crate) fn is_new(&self) -> bool {
@@ -96,19 +103,21 @@ impl Folder {
     }
 
     pub(crate) fn has_files(&self) -> bool {
-        !self.ends.is_empty()
+        !self.contents.last_files.is_empty()
     }
 
     pub(crate) fn end_of(&self, partition: u32) -> Option<Offset> {
-        self.ends.get(&partition).copied().max(self.description.passed.get(&partition).copied().map(Offset::new))
+        let written = self.contents.last_files.get(&partition).map(|name| name.last.next());
+        written.max(self.contents.passed.get(&partition).copied())
     }
 
     pub(crate) fn pass(&mut self, partition: u32, end: Offset) -> Result<(), TableError> {
         if self.end_of(partition).unwrap_or_default() >= end {
             return Ok(());
         }
-        self.description.passed.insert(partition, end.get());
-        self.describe()
+        let name = |end: Offset| format!("{PASSED_MARK}{partition}-{}", end.get());
+        self.mark(&name(end))?;
+        self.contents.passed.insert(partition, end).map_or(Ok(()), |before| self.remove(&name(before)))
     }
 
     /// Where a file is written.
@@ -116,36 +125,62 @@ impl Folder {
         self.path.join(UNFINISHED)
     }
 
-    /// Gives the written file its name. Its columns are stored first, so that later files keep them.
-    pub(crate) fn keep(
-        &mut self,
-        name: FileName,
-        columns: Vec<DataField>,
-        large_integers: &BTreeSet<String>,
-    ) -> Result<PathBuf, TableError> {
-        if columns != self.columns() || large_integers != self.large_integers() {
-            (self.description.columns, self.description.large_integers) = (columns, large_integers.clone());
-            self.describe()?;
-        }
-        let FileName { partition, first, last } = name;
-        let path =
-            self.rename(&self.unfinished(), &format!("{partition:05}-{:020}-{:020}.parquet", first.get(), last.get()))?;
-        self.ends.insert(partition, last.next());
+    /// Gives the written file its name. `description` is the one in its footer.
+    pub(crate) fn keep(&mut self, name: FileName, description: Description) -> Result<PathBuf, TableError> {
+        let path = self.path.join(name.text());
+        fs::rename(self.unfinished(), &path).and_then(|()| self.handle.sync_all()).map_err(TableError::at(&path))?;
+        self.contents.last_files.insert(name.partition, name);
+        self.description = description;
+        self.remove(DESCRIPTION_OF_FORMAT_1)?;
         Ok(path)
     }
 
-    fn describe(&self) -> Result<(), TableError> {
-        let new = self.path.join(NEW_DESCRIPTION);
-        let text = serde_json::to_vec(&self.description).map_err(TableError::at(&new))?;
-        let written = File::create(&new).and_then(|mut file| file.write_all(&text).and_then(|()| file.sync_all()));
-        written.map_err(TableError::at(&new))?;
-        self.rename(&new, DESCRIPTION).map(drop)
+    fn mark(&self, name: &str) -> Result<(), TableError> {
+        let path = self.path.join(name);
+        File::create(&path).and_then(|_| self.handle.sync_all()).map_err(TableError::at(&path))
     }
 
-    fn rename(&self, from: &Path, name: &str) -> Result<PathBuf, TableError> {
-        let to = self.path.join(name);
-        fs::rename(from, &to).and_then(|()| self.handle.sync_all()).map_err(TableError::at(&to))?;
-        Ok(to)
+    fn remove(&self, name: &str) -> Result<(), TableError> {
+        let path = self.path.join(name);
+        match fs::remove_file(&path) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(TableError::at(&path)(error)),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Contents {
+    fn of(folder: &Path) -> io::Result<Self> {
+        let mut contents = Self::default();
+        for entry in fs::read_dir(folder)? {
+            let name = entry?.file_name().to_string_lossy().into_owned();
+            if let Some(file) = FileName::parse(&name) {
+                let newest = contents.last_files.entry(file.partition).or_insert(file);
+                *newest = std::cmp::max_by_key(*newest, file, |it| it.last);
+            } else if let Some((partition, end)) = name.strip_prefix(PASSED_MARK).and_then(|rest| rest.split_once('-'))
+                && let Ok(partition) = partition.parse()
+                && let Ok(end) = end.parse()
+            {
+                let passed = contents.passed.entry(partition).or_default();
+                *passed = Offset::new(end).max(*passed);
+            } else if let Some(prefix) = name.strip_prefix(PREFIX_MARK) {
+                contents.options.column_prefix = Some(prefix.to_owned());
+            } else if name == TEXT_TIMES_MARK {
+                contents.options.times_of_day = Some(TimesOfDay::Text);
+            } else if name.starts_with(STREAM_MARK) {
+                contents.stream_mark = Some(name);
+            }
+        }
+        Ok(contents)
+    }
+
+    fn newest_description(&self, folder: &Path) -> Result<Option<Description>, TableError> {
+        let mut newest = Description::of_format_1(&folder.join(DESCRIPTION_OF_FORMAT_1))?;
+        for name in self.last_files.values() {
+            let own = Description::in_footer(&folder.join(name.text()))?;
+            newest = newest.into_iter().chain(own).max_by_key(|description| description.sequence);
+        }
+        Ok(newest)
     }
 }
 
@@ -158,6 +193,10 @@ pub(crate) struct FileName {
 }
 
 impl FileName {
+    fn text(self) -> String {
+        format!("{:05}-{:020}-{:020}.parquet", self.partition, self.first.get(), self.last.get())
+    }
+
     fn parse(name: &str) -> Option<Self> {
         let [partition, first, last] = Vec::from_iter(name.strip_suffix(".parquet")?.split('-'))[..] else {
             return None;
@@ -168,29 +207,5 @@ impl FileName {
             first: offset(first)?,
             last: offset(last).filter(|it| *it < Offset::MAX)?,
         })
-    }
-}
-
-fn find_ends(folder: &Path) -> std::io::Result<BTreeMap<u32, Offset>> {
-    let mut ends = BTreeMap::<u32, Offset>::new();
-    for entry in fs::read_dir(folder)? {
-        if let Some(name) = entry?.file_name().to_str().and_then(FileName::parse) {
-            let end = ends.entry(name.partition).or_default();
-            *end = name.last.next().max(*end);
-        }
-    }
-    Ok(ends)
-}
-
-fn read_description(path: &Path) -> Result<Option<Description>, TableError> {
-    let bytes = match fs::read(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        read => read.map_err(TableError::at(path))?,
-    };
-    let unreadable = |reason: String| TableError::Unreadable { path: path.to_owned(), reason };
-    let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
-    match serde_json::from_slice::<Description>(text).map_err(|error| unreadable(error.to_string()))? {
-        found @ Description { format: FORMAT, .. } => Ok(Some(found)),
-        Description { format, .. } => Err(unreadable(format!("it has format {format}"))),
     }
 }

@@ -1,21 +1,25 @@
 //! The columns for the fields of messages. All files of an export share them.
 //!
-//! Invariant: a column that is in a file keeps its name, and its type only becomes wider. So a query over all files
-//! finds each field in one column.
+//! Invariant: a column that is in a file keeps its name, and its type only becomes wider. So a query can read all files
+//! together.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use liftbridge_ingest_formats::{JsonMember, json_string};
-use liftbridge_schemas::{DataField, DataType, RecordType};
+use liftbridge_ingest_formats::{JsonMember, json_members, json_string};
+use liftbridge_schemas::{DataField, DataType, Decoded, RecordType};
 
-use crate::cell::{DECIMAL_DIGITS_MAX, is_large_integer};
-use crate::row::{Content, HEAD, TAIL};
+use crate::cell::{DECIMAL_DIGITS_MAX, has_large_integer, is_large_integer};
+use crate::description::Description;
+use crate::evolution::{Evolution, Rules};
+use crate::options::TimesOfDay;
+use crate::routes::{Routes, choose};
+use crate::row::{Content, DECODED_KEY, HEAD, Row, TAIL};
+use crate::widening::{fits_text, holds_as_text, wider_number};
 
 /// Further fields get no column. Some messages have ids as names.
 const COLUMNS_MAX: usize = 1000;
 const NAME_BYTES_MAX: usize = 255;
-/// The same for the fields of a record within a column.
-const RECORD_FIELDS_MAX: usize = 2000;
 /// At this number, the layout forgets which schemas it has seen.
 const SCHEMAS_MAX: usize = 1024;
 /// Texts that stand for "no value" among numbers. They do not make a column of numbers one of texts.
@@ -27,23 +31,36 @@ const HUGE: DataType = DataType::Decimal { precision: DECIMAL_DIGITS_MAX, scale:
 
 #[derive(Debug)]
 pub(crate) struct Layout {
-    columns: Vec<Column>,
+    columns: Vec<DataField>,
+    /// What was seen of each column. `None` once a file or a schema has given it its type.
+    samples: Vec<Option<Sample>>,
+    /// The columns that have the names of their fields.
     positions: HashMap<String, usize>,
+    key_column: String,
+    times_of_day: TimesOfDay,
     /// In lower case, because DuckDB and Spark do not tell `id` from `ID`.
     taken_names: HashSet<String>,
-    /// For each schema, the column of each field. `None` = the field has none.
-    schemas: BTreeMap<(i32, RecordType), HashMap<String, Option<usize>>>,
+    schemas: BTreeMap<Origin, Routes>,
     /// These columns never become doubles. Readers would round their integers, which are usually ids.
     large_integers: BTreeSet<String>,
     /// Whether it has changed since [`Self::fix`].
     has_grown: bool,
 }
 
-#[derive(Debug)]
-struct Column {
-    field: DataField,
-    /// What was seen of it. `None` once a file has it.
-    sample: Option<Sample>,
+/// The schema that some members of a row come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Origin {
+    schema_id: i32,
+    record: RecordType,
+    part: Part,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Part {
+    Key,
+    Value,
+    /// The whole value is a union, and has the branch with this index.
+    Branch(usize),
 }
 
 /// Texts without a schema are only counted. They do not change the type until [`Layout::settle`].
@@ -54,26 +71,55 @@ struct Sample {
     others: u64,
 }
 
-/// A member of a value, and its column.
+/// A row on its way into its columns.
+#[derive(Default)]
+pub(crate) struct PlacedRow<'a> {
+    pub(crate) members: Vec<Placed<'a>>,
+    /// Whether its value is an object, and so has become members.
+    pub(crate) is_object: bool,
+}
+
+/// A member of a value, and what its columns get.
 pub(crate) struct Placed<'a> {
     pub(crate) member: JsonMember<'a>,
-    /// `None` = no column takes it.
-    pub(crate) column: Option<usize>,
-    /// Whether it is a text in a column of numbers. `_rest` must then keep how it was written.
-    pub(crate) is_converted: bool,
+    pub(crate) cells: Vec<PlacedCell<'a>>,
+    /// Whether `_rest` must keep it, even if its cells fit their columns.
+    pub(crate) has_rest: bool,
+}
+
+pub(crate) struct PlacedCell<'a> {
+    pub(crate) column: usize,
+    pub(crate) json: Cow<'a, str>,
 }
 
 impl Layout {
     /// With the columns that earlier files have.
-    pub(crate) fn new(written: Vec<DataField>, large_integers: BTreeSet<String>) -> Self {
-        let own = HEAD.into_iter().chain(TAIL).map(|(name, _)| name.to_owned());
-        Self {
-            positions: written.iter().enumerate().map(|(position, it)| (it.name.clone(), position)).collect(),
-            taken_names: own.chain(written.iter().map(|it| it.name.to_lowercase())).collect(),
-            columns: written.into_iter().map(|field| Column { field, sample: None }).collect(),
+    pub(crate) fn new(description: &Description) -> Self {
+        let prefix = &description.column_prefix;
+        let mut layout = Self {
+            columns: description.columns.clone(),
+            samples: Vec::new(),
+            positions: HashMap::new(),
+            key_column: format!("{prefix}{DECODED_KEY}"),
+            times_of_day: description.times_of_day,
+            taken_names: HEAD
+                .into_iter()
+                .chain(TAIL)
+                .map(|(name, _)| format!("{prefix}{name}").to_lowercase())
+                .collect(),
             schemas: BTreeMap::new(),
-            large_integers,
+            large_integers: description.large_integers.clone(),
             has_grown: false,
+        };
+        layout.index_new_columns();
+        layout
+    }
+
+    fn index_new_columns(&mut self) {
+        for (position, column) in self.columns.iter().enumerate().skip(self.samples.len()) {
+            self.positions.extend(column.source.is_none().then(|| (column.name.clone(), position)));
+            self.taken_names.insert(column.name.to_lowercase());
+            self.samples.push(None);
         }
     }
 
@@ -88,39 +134,113 @@ impl Layout {
     /// The columns for the next file.
     pub(crate) fn fix(&mut self) -> Vec<DataField> {
         self.has_grown = false;
-        self.columns.iter_mut().for_each(|column| column.sample = None);
-        self.columns.iter().map(|column| column.field.clone()).collect()
+        self.samples.fill(None);
+        self.columns.clone()
     }
 
     /// Ends the sample. A column in which texts are not rare gets a type that holds them.
     pub(crate) fn settle(&mut self) {
-        for Column { field: DataField { data_type, .. }, sample } in &mut self.columns {
-            let Some(Sample { texts: texts @ 1.., others }) = *sample else { continue };
-            if !is_number(data_type) || others / texts < NUMBERS_FOR_A_TEXT {
-                *data_type = if fits_text(data_type) { DataType::Text } else { DataType::Json };
-            }
+        (0..self.columns.len()).for_each(|position| self.settle_column(position));
+    }
+
+    fn settle_column(&mut self, position: usize) {
+        let Some(Sample { texts: texts @ 1.., others }) = self.samples[position] else { return };
+        let data_type = &mut self.columns[position].data_type;
+        if !is_number(data_type) || others / texts < NUMBERS_FOR_A_TEXT {
+            *data_type = if fits_text(data_type) { DataType::Text } else { DataType::Json };
         }
     }
 
-    /// Makes room for the members of a value, and gives each its column.
-    pub(crate) fn place<'a>(&mut self, content: Content<'_>, members: Vec<JsonMember<'a>>) -> Vec<Placed<'a>> {
-        let Content::Decoded(decoded, DataType::Record(fields)) = content else {
-            return members.into_iter().map(|member| self.place_by_value(member)).collect();
+    /// Makes room for the key and the value of a row, and gives each member its columns.
+    pub(crate) fn place<'a>(&mut self, row: &Row<'a>) -> PlacedRow<'a> {
+        let origin = |decoded: &Decoded, part| Origin { schema_id: decoded.schema_id, record: decoded.record, part };
+        let named = |field: &'a DataField| (field.name.as_str(), &field.data_type);
+        let mut placed = PlacedRow::default();
+        if let Some((key, data_type)) = row.decoded_key {
+            let name = self.key_column.clone();
+            let member = JsonMember { name: name.clone().into(), json: key.json.trim_ascii() };
+            placed.members = self.place_by_schema(origin(key, Part::Key), [(name.as_str(), data_type)], vec![member]);
+        }
+        let Some(mut members) = row.content.members() else { return placed };
+        placed.is_object = true;
+        match row.content {
+            Content::Decoded(value, DataType::Record(fields)) => {
+                placed.members.extend(self.place_by_schema(
+                    origin(value, Part::Value),
+                    fields.iter().map(named),
+                    members,
+                ));
+                return placed;
+            }
+            Content::Decoded(value, DataType::Union(branches))
+                if let Some(chosen) = choose(branches, &value.json)
+                    && let DataType::Record(fields) = &branches[chosen.index].data_type =>
+            {
+                let inner = json_members(chosen.json).unwrap_or_default();
+                placed.members.extend(self.place_by_schema(
+                    origin(value, Part::Branch(chosen.index)),
+                    fields.iter().map(named),
+                    inner,
+                ));
+                // The column of the wrapper tells which branch a row has.
+                if branches[chosen.index].wrapper.is_none() {
+                    members.clear();
+                }
+            }
+            _ => {}
+        }
+        placed.members.extend(members.into_iter().map(|member| self.place_by_value(member)));
+        placed
+    }
+
+    fn place_by_schema<'a, 'f>(
+        &mut self,
+        origin: Origin,
+        fields: impl IntoIterator<Item = (&'f str, &'f DataType)> + Clone,
+        members: Vec<JsonMember<'a>>,
+    ) -> Vec<Placed<'a>> {
+        for JsonMember { name, json } in &members {
+            let is_new = !self.large_integers.contains(&**name) && has_large_integer(json);
+            if is_new && self.large_integers.len() < COLUMNS_MAX && name.len() <= NAME_BYTES_MAX {
+                self.large_integers.insert(name.to_string());
+                self.schemas.clear();
+            }
+        }
+        let routes = self.schemas.remove(&origin).unwrap_or_else(|| self.fit(fields));
+        let place = |member: JsonMember<'a>| {
+            let Some(own) = routes.get(&*member.name) else { return self.place_by_value(member) };
+            let mut has_rest = own.is_empty() && member.json != "null";
+            let cells = own
+                .iter()
+                .map(|route| PlacedCell { column: route.position, json: route.apply(member.json, &mut has_rest) });
+            Placed { cells: cells.collect(), member, has_rest }
         };
-        let schema = (decoded.schema_id, decoded.record);
-        let known = self.schemas.remove(&schema).unwrap_or_else(|| {
-            fields.iter().map(|it| (it.name.clone(), self.admit(&it.name, &it.data_type))).collect()
-        });
-        let place = |member: JsonMember<'a>| match known.get(&*member.name) {
-            Some(&column) => Placed { member, column, is_converted: false },
-            None => self.place_by_value(member),
-        };
-        let places = members.into_iter().map(place).collect();
+        let placed = members.into_iter().map(place).collect();
         if self.schemas.len() == SCHEMAS_MAX {
             self.schemas.clear();
         }
-        self.schemas.insert(schema, known);
-        places
+        self.schemas.insert(origin, routes);
+        placed
+    }
+
+    fn fit<'f>(&mut self, fields: impl IntoIterator<Item = (&'f str, &'f DataType)> + Clone) -> Routes {
+        for (name, _) in fields.clone() {
+            if let Some(&position) = self.positions.get(name) {
+                self.settle_column(position);
+                self.samples[position] = None;
+            }
+        }
+        let before = self.columns.clone();
+        let mut evolution = Evolution::new(&mut self.columns, COLUMNS_MAX, self.taken_names.clone());
+        let mut routes = Routes::new();
+        for (name, data_type) in fields.into_iter().filter(|(name, _)| (1..=NAME_BYTES_MAX).contains(&name.len())) {
+            let rules =
+                Rules { times_of_day: self.times_of_day, has_large_integers: self.large_integers.contains(name) };
+            routes.insert(name.to_owned(), evolution.fit(name, data_type, rules));
+        }
+        self.has_grown |= self.columns != before;
+        self.index_new_columns();
+        routes
     }
 
     /// Without a schema, objects and arrays stay JSON, and so does a text that looks like a time.
@@ -136,15 +256,16 @@ impl Layout {
             _ if self.large_integers.contains(name) => None,
             _ => self.admit(name, &DataType::Double),
         };
-        let is_converted =
-            json.starts_with('"') && column.is_some_and(|at| is_number(&self.columns[at].field.data_type));
-        Placed { member, column, is_converted }
+        // `_rest` keeps how a number in quotes was written.
+        let is_converted = json.starts_with('"') && column.is_some_and(|at| is_number(&self.columns[at].data_type));
+        let cells = Vec::from_iter(column.map(|column| PlacedCell { column, json: json.into() }));
+        Placed { member, cells, has_rest: is_converted || column.is_none() && json != "null" }
     }
 
     fn place_text(&mut self, name: &str, json: &str) -> Option<usize> {
         let position = self.positions.get(name).copied().or_else(|| self.add(name, &DataType::Text))?;
-        let Column { field, sample } = &mut self.columns[position];
-        if let Some(sample) = sample {
+        let field = &self.columns[position];
+        if let Some(sample) = &mut self.samples[position] {
             sample.texts += u64::from(!json_string(json).is_some_and(|text| BLANKS.contains(&&*text)));
         }
         let is_a_number = || json_string(json).is_some_and(|text| text.parse().is_ok_and(f64::is_finite));
@@ -154,14 +275,12 @@ impl Layout {
     }
 
     fn place_large_integer(&mut self, name: &str, json: &str) -> Option<usize> {
-        if self.positions.get(name).is_some_and(|at| self.columns[*at].field.data_type == DataType::Double) {
+        if self.positions.get(name).is_some_and(|at| self.columns[*at].data_type == DataType::Double) {
             return None;
         }
         let data_type = if json.parse::<i64>().is_ok() { DataType::Long } else { HUGE };
         let position = self.admit(name, &data_type)?;
-        if [DataType::Long, HUGE].contains(&self.columns[position].field.data_type)
-            && !self.large_integers.contains(name)
-        {
+        if [DataType::Long, HUGE].contains(&self.columns[position].data_type) && !self.large_integers.contains(name) {
             self.large_integers.insert(name.to_owned());
         }
         Some(position)
@@ -169,7 +288,8 @@ impl Layout {
 
     fn admit(&mut self, name: &str, data_type: &DataType) -> Option<usize> {
         let position = self.positions.get(name).copied().or_else(|| self.add(name, data_type))?;
-        let Column { field: DataField { data_type: old, .. }, sample } = &mut self.columns[position];
+        let old = &mut self.columns[position].data_type;
+        let sample = &mut self.samples[position];
         sample.iter_mut().for_each(|sample| sample.others += 1);
         let new = match sample {
             _ if old == data_type => return Some(position),
@@ -187,10 +307,8 @@ impl Layout {
         let position = self.columns.len();
         let has_room = position < COLUMNS_MAX && (1..=NAME_BYTES_MAX).contains(&name.len());
         (has_room && self.taken_names.insert(name.to_lowercase())).then_some(())?;
-        self.columns.push(Column {
-            field: DataField { name: name.to_owned(), data_type: data_type.clone() },
-            sample: Some(Sample::default()),
-        });
+        self.columns.push(DataField { name: name.to_owned(), source: None, data_type: data_type.clone() });
+        self.samples.push(Some(Sample::default()));
         self.positions.insert(name.to_owned(), position);
         self.has_grown = true;
         Some(position)
@@ -199,58 +317,9 @@ impl Layout {
 
 /// A type for the values of both, which readers can take for the `old` one in earlier files.
 fn wider(old: &DataType, new: &DataType) -> Option<DataType> {
-    use DataType::{Double, Float, Int, Json, List, Long, Map, Record, Text};
-    Some(match (old, new) {
-        _ if old == new => old.clone(),
-        (Json, _) => Json,
-        (Text, _) if fits_text(new) => Text,
-        (Int | Long, Int | Long) => Long,
-        (DataType::Decimal { .. }, _) | (_, DataType::Decimal { .. }) => wider_decimal(old, new)?,
-        (Int | Long | Float | Double, Int | Long | Float | Double) => Double,
-        (List(old), List(new)) => List(wider(old, new)?.into()),
-        (Map(old), Map(new)) => Map(wider(old, new)?.into()),
-        (Record(old), Record(new)) => {
-            let mut fields = old.clone();
-            for field in new {
-                match fields.iter_mut().find(|it| it.name == field.name) {
-                    Some(known) => known.data_type = wider(&known.data_type, &field.data_type)?,
-                    None => fields.push(field.clone()),
-                }
-            }
-            (fields.len() <= RECORD_FIELDS_MAX).then_some(Record(fields))?
-        }
-        _ => return None,
-    })
-}
-
-/// The digits of an exact number before and after its point.
-struct Digits {
-    whole: usize,
-    fraction: usize,
-}
-
-/// `None` if it would have too many digits. DuckDB would then round the values of one of the two types.
-fn wider_decimal(old: &DataType, new: &DataType) -> Option<DataType> {
-    let digits = |data_type: &DataType| match *data_type {
-        DataType::Int => Some(Digits { whole: 10, fraction: 0 }),
-        DataType::Long => Some(Digits { whole: 19, fraction: 0 }),
-        DataType::Decimal { precision, scale } if precision <= DECIMAL_DIGITS_MAX => {
-            Some(Digits { whole: precision.checked_sub(scale)?, fraction: scale })
-        }
-        _ => None,
-    };
-    let old = digits(old)?;
-    let new = digits(new)?;
-    let scale = old.fraction.max(new.fraction);
-    let precision = old.whole.max(new.whole) + scale;
-    (precision <= DECIMAL_DIGITS_MAX).then_some(DataType::Decimal { precision, scale })
+    if holds_as_text(old, new) { Some(old.clone()) } else { wider_number(old, new) }
 }
 
 fn is_number(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Long | DataType::Double) || *data_type == HUGE
-}
-
-/// Whether the text of each value says what the value is.
-fn fits_text(data_type: &DataType) -> bool {
-    !matches!(data_type, DataType::Bytes | DataType::List(_) | DataType::Map(_) | DataType::Record(_) | DataType::Json)
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`Table`] | takes the rows of one partition after the other, and decides when a file ends |
 //! | `layout` | the columns for the fields of messages; it only grows |
+//! | `evolution`, `routes` | fit those columns to each version of a schema, and lead its values into them |
 //! | `columns`, `cell` | turn JSON into Parquet's values and levels |
 //! | `file`, `folder` | a file that appears when it is complete, and the position that the names of the files are |
 //!
@@ -11,15 +12,21 @@
 
 mod cell;
 mod columns;
+mod description;
 mod error;
+mod evolution;
 mod file;
 mod folder;
 mod layout;
+mod options;
+mod routes;
 mod row;
 mod table;
 #[cfg(test)]
 mod tests;
+mod widening;
 
 pub use error::TableError;
+pub use options::{TableOptions, TimesOfDay};
 pub use row::{Content, Row};
 pub use table::{FinishedFile, Source, Table};

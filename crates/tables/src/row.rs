@@ -11,25 +11,28 @@ use serde_json::json;
 
 use crate::cell::Cell;
 
-/// The columns before the fields, and those after them. Their names begin with `_`, because fields are often called
+/// The columns before the fields, and those after them. Their names get a prefix, because fields are often called
 /// `time` or `key`, and because `offset` and `partition` are reserved in SQL.
 pub(crate) const HEAD: [(&str, DataType); 7] = [
-    ("_partition", DataType::Int),
-    ("_offset", DataType::Long),
-    ("_time", DataType::Instant),
-    ("_producer_time", DataType::Instant),
-    ("_key", DataType::Text),
-    ("_key_bytes", DataType::Bytes),
-    ("_headers", DataType::Json),
+    ("partition", DataType::Int),
+    ("offset", DataType::Long),
+    ("time", DataType::Instant),
+    ("producer_time", DataType::Instant),
+    ("key", DataType::Text),
+    ("key_bytes", DataType::Bytes),
+    ("headers", DataType::Json),
 ];
 pub(crate) const TAIL: [(&str, DataType); 6] = [
-    ("_value", DataType::Text),
-    ("_value_bytes", DataType::Bytes),
-    ("_tombstone", DataType::Boolean),
-    ("_schema_id", DataType::Int),
-    ("_error", DataType::Text),
-    ("_rest", DataType::Json),
+    ("value", DataType::Text),
+    ("value_bytes", DataType::Bytes),
+    ("tombstone", DataType::Boolean),
+    ("schema_id", DataType::Int),
+    ("error", DataType::Text),
+    ("rest", DataType::Json),
 ];
+
+/// The column that a table has once a key has a schema.
+pub(crate) const DECODED_KEY: &str = "key_decoded";
 
 /// One message.
 #[derive(Clone, Debug)]
@@ -44,6 +47,8 @@ pub struct Row<'a> {
     pub producer_time: Option<Timestamp>,
     /// Its key.
     pub key: Option<&'a [u8]>,
+    /// Its key as JSON, and the type of that, if the key has a schema.
+    pub decoded_key: Option<(&'a Decoded, &'a DataType)>,
     /// The names and values of its headers.
     pub headers: Vec<(&'a [u8], &'a [u8])>,
     /// Its value.
@@ -73,10 +78,10 @@ impl<'a> Content<'a> {
         }
     }
 
-    /// The cells of [`TAIL`]. `rest` is `None` if the value is no object.
-    pub(crate) fn tail(self, rest: Option<&[JsonMember<'_>]>) -> [Option<Cell>; TAIL.len()] {
+    /// The cells of [`TAIL`]. An object is in the columns of its members.
+    pub(crate) fn tail(self, is_object: bool, rest: &[JsonMember<'_>]) -> [Option<Cell>; TAIL.len()] {
         let [text, bytes] = match self {
-            _ if rest.is_some() => [None, None],
+            _ if is_object => [None, None],
             Self::Tombstone => [None, None],
             Self::Plain(bytes) => text_or_bytes(bytes),
             Self::Decoded(Decoded { json, .. }, _) => {
@@ -84,7 +89,7 @@ impl<'a> Content<'a> {
             }
             Self::Undecoded(bytes, _) => [None, Some(Cell::bytes(bytes))],
         };
-        let members = rest.unwrap_or_default().iter().map(|it| format!("{}:{}", json!(it.name), it.json));
+        let members = rest.iter().map(|it| format!("{}:{}", json!(it.name), it.json));
         [
             text,
             bytes,

@@ -1,15 +1,18 @@
 //! One export: its folder, its columns, and the file that is being written.
 
+use std::collections::HashSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use liftbridge_schemas::DataField;
+use liftbridge_schemas::{DataField, NamedTypes};
 use liftbridge_types::{Offset, Timestamp};
 
 use crate::error::TableError;
+use crate::evolution::renamed_columns;
 use crate::file::ParquetFile;
 use crate::folder::{FileName, Folder};
 use crate::layout::Layout;
+use crate::options::TableOptions;
 use crate::row::{Content, Row};
 
 /// The stream of an export.
@@ -37,6 +40,8 @@ pub struct FinishedFile {
     pub undecoded_rows: u64,
     /// Whether earlier files have other columns.
     pub has_new_columns: bool,
+    /// The new columns that stand beside the one of their field, such as `after.at__timestamp`.
+    pub added_beside: Vec<String>,
 }
 
 /// Writes the rows of one partition after the other, each in the order of their offsets.
@@ -61,14 +66,19 @@ impl Table {
     ///
     /// # Errors
     /// When the folder has another export, or is in use.
-    pub fn open(folder: &Path, source: &Source<'_>, file_bytes_max: usize) -> Result<Self, TableError> {
-        let folder = Folder::open(folder, source)?;
-        Ok(Self {
-            layout: Layout::new(folder.columns().to_vec(), folder.large_integers().clone()),
-            folder,
-            file_bytes_max,
-            open: None,
-        })
+    pub fn open(
+        folder: &Path,
+        source: &Source<'_>,
+        options: &TableOptions,
+        file_bytes_max: usize,
+    ) -> Result<Self, TableError> {
+        let folder = Folder::open(folder, source.stream, source.created_at.map(Timestamp::as_nanos), options)?;
+        Ok(Self { layout: Layout::new(folder.description()), folder, file_bytes_max, open: None })
+    }
+
+    /// How its rows must be decoded.
+    pub fn named_types(&self) -> NamedTypes {
+        self.folder.description().named_types
     }
 
     /// Whether the folder had no export before.
@@ -89,9 +99,9 @@ impl Table {
         self.folder.end_of(partition)
     }
 
-    /// Makes room for a value that will be written. If all fields are seen before, all files get the same columns.
-    pub fn expect(&mut self, content: Content<'_>) {
-        self.layout.place(content, content.members().unwrap_or_default());
+    /// Makes room for a row that will be written. If all fields are seen before, all files get the same columns.
+    pub fn expect(&mut self, row: &Row<'_>) {
+        self.layout.place(row);
     }
 
     /// Adds a row. Returns the file before it, if the row begins a new one.
@@ -102,7 +112,7 @@ impl Table {
         if self.layout.has_grown() {
             self.layout.settle();
         }
-        let placed = row.content.members().map(|members| self.layout.place(row.content, members));
+        let placed = self.layout.place(row);
         let is_over = |open: &OpenFile| open.parquet.is_full() || open.name.partition != row.partition;
         let finished =
             if self.layout.has_grown() || self.open.as_ref().is_some_and(is_over) { self.finish()? } else { None };
@@ -118,7 +128,9 @@ impl Table {
 
     fn begin(&mut self, row: &Row<'_>) -> Result<OpenFile, TableError> {
         let (columns, path) = (self.layout.fix(), self.folder.unfinished());
-        let parquet = ParquetFile::create(&path, &columns, self.file_bytes_max).map_err(TableError::at(&path))?;
+        let prefix = &self.folder.description().column_prefix;
+        let parquet =
+            ParquetFile::create(&path, &columns, prefix, self.file_bytes_max).map_err(TableError::at(&path))?;
         let name = FileName { partition: row.partition, first: row.offset, last: row.offset };
         Ok(OpenFile { parquet, name, columns, rows: 0, rows_with_rest: 0, undecoded_rows: 0 })
     }
@@ -131,10 +143,15 @@ impl Table {
         let Some(OpenFile { parquet, name, columns, rows, rows_with_rest, undecoded_rows }) = self.open.take() else {
             return Ok(None);
         };
-        let bytes = parquet.finish().map_err(TableError::at(&self.folder.unfinished()))?;
-        let has_new_columns = self.folder.has_files() && columns != self.folder.columns();
-        let path = self.folder.keep(name, columns, self.layout.large_integers())?;
-        Ok(Some(FinishedFile { path, bytes, rows, rows_with_rest, undecoded_rows, has_new_columns }))
+        let before = self.folder.description();
+        let has_new_columns = self.folder.has_files() && columns != before.columns;
+        let known: HashSet<_> = renamed_columns(&before.columns).into_iter().collect();
+        let mut added_beside = renamed_columns(&columns);
+        added_beside.retain(|path| !known.contains(path));
+        let description = before.next(columns, self.layout.large_integers().clone());
+        let bytes = parquet.finish(&description).map_err(TableError::at(&self.folder.unfinished()))?;
+        let path = self.folder.keep(name, description)?;
+        Ok(Some(FinishedFile { path, bytes, rows, rows_with_rest, undecoded_rows, has_new_columns, added_beside }))
     }
 }
 

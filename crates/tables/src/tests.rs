@@ -1,30 +1,41 @@
 use std::fs::{self, File};
 use std::path::Path;
 
-use liftbridge_schemas::{DataField, DataType, Decoded, RecordType};
+use liftbridge_schemas::{Branch, DataField, DataType, Decoded, NamedTypes, RecordType};
 use liftbridge_types::{Offset, Timestamp};
 use parquet::file::reader::{FileReader as _, SerializedFileReader};
 use parquet::record::Field;
 
-use crate::{Content, FinishedFile, Row, Source, Table, TableError};
+use crate::{Content, FinishedFile, Row, Source, Table, TableError, TableOptions};
 
 const ORDERS: Source<'_> = Source { stream: "orders", created_at: Some(Timestamp::from_nanos(7)) };
 
 fn open(folder: &Path) -> Table {
-    Table::open(folder, &ORDERS, 1 << 20).unwrap()
+    Table::open(folder, &ORDERS, &TableOptions::default(), 1 << 20).unwrap()
 }
 
 fn plain(json: &str) -> Content<'_> {
     Content::Plain(json.as_bytes())
 }
 
+fn row(offset: u64, content: Content<'_>) -> Row<'_> {
+    Row {
+        partition: 0,
+        offset: Offset::new(offset),
+        time: Timestamp::EPOCH,
+        producer_time: None,
+        key: None,
+        decoded_key: None,
+        headers: Vec::new(),
+        content,
+    }
+}
+
 /// Writes the values after those that the table has, and returns the files.
 fn write<'a>(table: &mut Table, values: impl IntoIterator<Item = Content<'a>>) -> Vec<FinishedFile> {
     let mut files = Vec::new();
     for (number, content) in (table.end_of(0).unwrap_or_default().get()..).zip(values) {
-        let (offset, time) = (Offset::new(number), Timestamp::EPOCH);
-        let row = Row { partition: 0, offset, time, producer_time: None, key: None, headers: Vec::new(), content };
-        files.extend(table.write(&row).unwrap());
+        files.extend(table.write(&row(number, content)).unwrap());
     }
     files.extend(table.finish().unwrap());
     files
@@ -56,7 +67,7 @@ fn values_that_were_expected_share_one_file_and_lose_nothing() {
         Content::Tombstone,
         Content::Undecoded(b"\0a", "too short"),
     ];
-    values.iter().for_each(|value| table.expect(*value));
+    values.iter().for_each(|value| table.expect(&row(0, *value)));
     let [file] = &write(&mut table, values)[..] else { panic!("one file") };
     let expected = [
         r#"rain=2.0 id="7" tags="{"a": [1]}" _rest="{"gust":"NA"}""#,
@@ -88,7 +99,7 @@ fn rare_texts_leave_a_column_of_numbers_as_it_is() {
     let folder = tempfile::tempdir().unwrap();
     let mut table = open(folder.path());
     let texts = [r#"{"n": "error"}"#, r#"{"n": "1e3"}"#].map(plain);
-    texts.into_iter().chain([plain(r#"{"n": 0.5}"#); 200]).for_each(|value| table.expect(value));
+    texts.into_iter().chain([plain(r#"{"n": 0.5}"#); 200]).for_each(|value| table.expect(&row(0, value)));
     assert_eq!(rows(&write(&mut table, texts)[0]), [r#"_rest="{"n":"error"}""#, r#"n=1000.0 _rest="{"n":"1e3"}""#]);
 }
 
@@ -104,7 +115,7 @@ fn a_large_integer_is_never_in_a_column_of_doubles() {
 
 #[test]
 fn nested_values_keep_their_nulls_and_empty_lists() {
-    let field = |name: &str, data_type| DataField { name: name.to_owned(), data_type };
+    let field = |name: &str, data_type| DataField { name: name.to_owned(), source: None, data_type };
     let item = DataType::Record(vec![field("n", DataType::Int), field("m", DataType::List(DataType::Text.into()))]);
     let fields = vec![field("items", DataType::List(item.into())), field("sums", DataType::Map(DataType::Long.into()))];
     let decoded = [
@@ -126,40 +137,88 @@ fn nested_values_keep_their_nulls_and_empty_lists() {
 #[test]
 fn rows_of_a_file_that_was_not_finished_do_not_count() {
     let folder = tempfile::tempdir().unwrap();
-    let mut table = Table::open(folder.path(), &ORDERS, 1).unwrap();
+    let mut table = Table::open(folder.path(), &ORDERS, &TableOptions::default(), 1).unwrap();
     assert_eq!(write(&mut table, [plain("a"), plain("b")]).len(), 2);
-    let (offset, time, content) = (Offset::new(9), Timestamp::EPOCH, plain("c"));
-    table.write(&Row { partition: 0, offset, time, producer_time: None, key: None, headers: vec![], content }).unwrap();
-    assert!(matches!(Table::open(folder.path(), &ORDERS, 1), Err(TableError::Locked(_))));
+    table.write(&row(9, plain("c"))).unwrap();
+    assert!(matches!(Table::open(folder.path(), &ORDERS, &TableOptions::default(), 1), Err(TableError::Locked(_))));
     drop(table);
     let table = open(folder.path());
     assert_eq!([0, 1].map(|partition| table.end_of(partition)), [Some(Offset::new(2)), None]);
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 3);
 }
 
+#[track_caller]
+fn assert_refuses_other_streams(folder: &Path) {
+    for other in [&Source { stream: "other", ..ORDERS }, &Source { created_at: None, ..ORDERS }] {
+        assert!(matches!(Table::open(folder, other, &TableOptions::default(), 1), Err(TableError::OtherExport { .. })));
+    }
+}
+
 /// Later releases must go on in the folders of this one.
 #[test]
-fn the_description_of_format_1_stays_the_same_and_names_its_stream() {
+fn the_description_of_format_2_stays_the_same_and_names_its_stream() {
     let folder = tempfile::tempdir().unwrap();
-    write(&mut open(folder.path()), [plain(r#"{"n": 1}"#)]);
-    let (path, refusal) =
-        (folder.path().join("_export.json"), |source| Table::open(folder.path(), source, 1).unwrap_err());
-    let text = r#"{"format":1,"stream":"orders","created":7,"columns":[{"name":"n","data_type":"long"}]}"#;
-    assert_eq!(fs::read_to_string(&path).unwrap(), text);
-    for other in [&Source { stream: "other", ..ORDERS }, &Source { created_at: None, ..ORDERS }] {
-        assert!(matches!(refusal(other), TableError::OtherExport { .. }));
-    }
+    let files = write(&mut open(folder.path()), [plain(r#"{"n": 1}"#)]);
+    open(folder.path()).pass(0, Offset::new(5)).unwrap();
+    let reader = SerializedFileReader::new(File::open(&files[0].path).unwrap()).unwrap();
+    let footer = &reader.metadata().file_metadata().key_value_metadata().unwrap()[0];
+    let text = concat!(
+        r#"{"format":2,"stream":"orders","created":7,"sequence":1,"column_prefix":"_","times_of_day":"time","#,
+        r#""named_types":"decoded","columns":[{"name":"n","data_type":"long"}]}"#
+    );
+    assert_eq!([footer.key.as_str(), footer.value.as_ref().unwrap()], ["liftbridge.export", text]);
+    assert!(["_stream-7", "_passed-0-5"].iter().all(|name| folder.path().join(name).exists()));
+    assert_refuses_other_streams(folder.path());
+}
+
+#[test]
+fn a_folder_of_format_1_goes_on() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("_export.json");
+    let refusal = || Table::open(folder.path(), &ORDERS, &TableOptions::default(), 1).unwrap_err();
+    let old_file = File::create(folder.path().join(format!("00000-{0:020}-{0:020}.parquet", 0))).unwrap();
+    let (_, schema) = crate::columns::Columns::new([("n", &DataType::Long)].into_iter()).unwrap();
+    parquet::file::writer::SerializedFileWriter::new(old_file, schema, Default::default()).unwrap().close().unwrap();
+    assert!(matches!(refusal(), TableError::OtherExport { .. }));
+    let text =
+        r#"{"format":1,"stream":"orders","created":7,"columns":[{"name":"n","data_type":"long"}],"passed":{"3":9}}"#;
     for wrong in [&text.replace(":1,", ":2,"), &text[..20]] {
         fs::write(&path, wrong).unwrap();
-        assert!(matches!(refusal(&ORDERS), TableError::Unreadable { .. }));
+        assert!(matches!(refusal(), TableError::Unreadable { .. }));
     }
-    fs::remove_file(&path).unwrap();
-    assert!(matches!(refusal(&ORDERS), TableError::OtherExport { .. }));
+    fs::write(&path, text).unwrap();
+    assert_refuses_other_streams(folder.path());
+    assert_eq!(rows(&write(&mut open(folder.path()), [plain(r#"{"n": "x"}"#)])[0]), [r#"_rest="{"n":"x"}""#]);
+    assert!(!path.exists());
+    let table = open(folder.path());
+    assert_eq!([0, 3].map(|partition| table.end_of(partition).unwrap().get()), [2, 9]);
+    assert_eq!(table.named_types(), NamedTypes::Stored);
+}
+
+#[test]
+fn a_type_that_its_column_cannot_hold_gets_a_column_beside_it() {
+    let record =
+        |name: &str, data_type| DataType::Record(vec![DataField { name: name.to_owned(), source: None, data_type }]);
+    let either =
+        DataType::Union([DataType::Text, DataType::Long].map(|data_type| Branch { wrapper: None, data_type }).into());
+    let folder = tempfile::tempdir().unwrap();
+    for (item, items, wanted) in [
+        (DataType::Long, "9007199254740993", "v: [9007199254740993]"),
+        (either, r#""a",2"#, r#"v: [null, 2], v__text: ["a", null]"#),
+        (DataType::Double, "0.5", "v: null, v__text: null, v__double: [0.5]"),
+    ] {
+        let data_type = record("after", record("v", DataType::List(item.into())));
+        let decoded =
+            Decoded { schema_id: 1, record: RecordType::default(), json: format!(r#"{{"after":{{"v":[{items}]}}}}"#) };
+        let files = write(&mut open(folder.path()), [Content::Decoded(&decoded, &data_type)]);
+        assert_eq!(rows(&files[0]), [format!("after={{{wanted}}} _schema_id=1")]);
+    }
 }
 
 #[test]
 fn a_decimal_with_more_digits_stays_in_its_column() {
-    let record = |name: &str, data_type| DataType::Record(vec![DataField { name: name.to_owned(), data_type }]);
+    let record =
+        |name: &str, data_type| DataType::Record(vec![DataField { name: name.to_owned(), source: None, data_type }]);
     let folder = tempfile::tempdir().unwrap();
     for (precision, scale, amount) in [(10, 2, "10.50"), (12, 2, "1234567890.25"), (6, 4, "1.2345")] {
         let data_type = record("after", record("amount", DataType::Decimal { precision, scale }));
@@ -168,4 +227,12 @@ fn a_decimal_with_more_digits_stays_in_its_column() {
         let files = write(&mut open(folder.path()), [Content::Decoded(&decoded, &data_type)]);
         assert_eq!(rows(&files[0]), [format!("after={{amount: {amount}}} _schema_id=1")]);
     }
+}
+
+#[test]
+fn a_folder_without_files_remembers_its_options() {
+    let folder = tempfile::tempdir().unwrap();
+    let options = TableOptions { column_prefix: Some("msg_".to_owned()), times_of_day: None };
+    Table::open(folder.path(), &ORDERS, &options, 1).unwrap();
+    assert!(rows(&write(&mut open(folder.path()), [plain("a")])[0])[0].starts_with("msg_partition=0"));
 }

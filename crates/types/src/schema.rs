@@ -130,6 +130,13 @@ pub enum SchemaName {
     Latest(String),
     /// One version.
     Version(SubjectVersion),
+    /// By its id in a context of Confluent's registry. Each context has its own ids.
+    IdInContext {
+        /// The id.
+        id: i32,
+        /// Its name, such as `.prod`.
+        context: Box<str>,
+    },
 }
 
 impl SchemaName {
@@ -141,7 +148,7 @@ impl SchemaName {
     /// The subject that it names.
     pub fn subject(&self) -> Option<&str> {
         match self {
-            Self::Id(_) | Self::Guid(_) => None,
+            Self::Id(_) | Self::Guid(_) | Self::IdInContext { .. } => None,
             Self::Latest(subject) | Self::Version(SubjectVersion { subject, .. }) => Some(subject),
         }
     }
@@ -151,6 +158,7 @@ impl fmt::Display for SchemaName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Id(id) => write!(f, "schema {id}"),
+            Self::IdInContext { id, context } => write!(f, "schema {id} of the context `{context}`"),
             Self::Guid(guid) => write!(f, "the schema with the guid {guid:032x}"),
             Self::Latest(subject) => write!(f, "the subject `{subject}`"),
             Self::Version(version) => version.fmt(f),

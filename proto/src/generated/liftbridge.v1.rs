@@ -17174,6 +17174,9 @@ pub struct CheckSchemaResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetSchemaRequest {
+    /// With `id`: a context of an outside registry, such as `.prod`. Each context has its own ids.
+    #[prost(string, tag = "5")]
+    pub context: ::prost::alloc::string::String,
     #[prost(oneof = "get_schema_request::Name", tags = "1, 2, 3, 4")]
     pub name: ::core::option::Option<get_schema_request::Name>,
 }
@@ -17255,9 +17258,15 @@ pub struct ConfigureSubjectRequest {
     /// `STRICT` or `LENIENT`.
     #[prost(string, optional, tag = "3")]
     pub policy: ::core::option::Option<::prost::alloc::string::String>,
-    /// `READWRITE`, `READONLY` or `IMPORT`. Empty = remove the own mode.
+    /// `READWRITE`, `READONLY`, `READONLY_OVERRIDE` or `IMPORT`. Empty = remove the own mode.
     #[prost(string, optional, tag = "4")]
     pub mode: ::core::option::Option<::prost::alloc::string::String>,
+    /// Any settings, as the JSON of Confluent's `PUT /config`. `level` and `policy` win over it.
+    #[prost(string, optional, tag = "5")]
+    pub config_json: ::core::option::Option<::prost::alloc::string::String>,
+    /// New schemas of all subjects get ids above this one. It never falls.
+    #[prost(int32, optional, tag = "6")]
+    pub last_reserved_id: ::core::option::Option<i32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SubjectSettings {
@@ -17270,6 +17279,11 @@ pub struct SubjectSettings {
     /// Whether the subject has its own level.
     #[prost(bool, tag = "4")]
     pub has_own_level: bool,
+    /// The subject's own settings, or the defaults, as the JSON of Confluent's `GET /config`. Older servers leave it empty.
+    #[prost(string, tag = "5")]
+    pub own_config_json: ::prost::alloc::string::String,
+    #[prost(bool, tag = "6")]
+    pub has_own_mode: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SetCheckRequest {

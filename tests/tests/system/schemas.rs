@@ -333,3 +333,22 @@ async fn an_empty_value_passes_only_as_a_tombstone() {
     let answer = shop.post("/v1/streams/orders/publish/json?as=messages&ttl=1h", r#"{"key":"k","value":""}"#).await;
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
 }
+
+#[tokio::test]
+async fn a_spreadsheets_file_gives_the_rows_of_a_clean_one() {
+    let shop = Shop::empty().await;
+    let sale = r#"{"type": "record", "name": "Sale", "fields": [
+        {"name": "sold_at", "type": {"type": "long", "logicalType": "timestamp-millis"}}, {"name": "sum", "type": "double"}]}"#;
+    shop.run(format!("schemas put sales-value {}", shop.file("sale.avsc", sale))).await;
+    shop.run("streams create sales --schema-check full").await;
+    let saved = "Sales in April;\r\n;\r\nSold At;SUM\r\n03/04/2026 10:00;1234,5\r\n";
+    let publish = format!("publish sales --csv --file {}", shop.file("sales.csv", saved));
+    assert!(shop.try_run(&publish).await.stderr.contains("with --dates"));
+    shop.run(format!("{publish} --dates dmy --utc-offset -02:00")).await;
+    let path = "/v1/streams/sales/publish/csv?dates=dmy&utc_offset=-02:00&extra=drop";
+    assert!(shop.post(path, &saved.replace("1234,5", "1.234")).await.contains("decimal sign"));
+    assert!(shop.post(path, "when,total\nnow,1\n").await.contains("nor any other of these columns"));
+    assert!(shop.post("/v1/streams/sales/publish/json?extra=drop", r#"{"Sum":1}"#).await.contains("spells it `sum`"));
+    assert!(shop.post(path, saved).await.starts_with("HTTP/1.1 200"));
+    assert_eq!(shop.rows("sales").await, vec![json!({"sold_at": "2026-04-03T12:00:00Z", "sum": 1234.5}); 2]);
+}

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use liftbridge_client::{Client, Offset, PartitionId, StreamInfo, SubscribeError};
-use liftbridge_tables::{Row, Source, Table};
+use liftbridge_tables::{Row, Source, Table, TableOptions, TimesOfDay};
 
 use self::losses::{Gaps, Losses};
 use self::report::Report;
@@ -48,6 +48,18 @@ pub(crate) struct ExportArguments {
     /// Go on after messages that are damaged on the server. Without it, a partition stops there.
     #[arg(long)]
     skip_damage: bool,
+    /// Begin the columns `_partition`, `_offset` and so on with this instead of `_`, as Iceberg needs. The folder
+    /// remembers it.
+    #[arg(long, value_parser = column_prefix, value_name = "TEXT")]
+    column_prefix: Option<String>,
+    /// With `text`, times of day are stored as text, as Spark needs. The folder remembers it.
+    #[arg(long, value_parser = ["time", "text"], value_name = "TYPE")]
+    times_of_day: Option<String>,
+}
+
+fn column_prefix(text: &str) -> Result<String, &'static str> {
+    let is_valid = (1..=32).contains(&text.len()) && text.chars().all(|it| it.is_ascii_alphanumeric() || it == '_');
+    if is_valid { Ok(text.to_owned()) } else { Err("1 to 32 letters, digits or `_`, such as `msg_`") }
 }
 
 /// The offsets of a partition that a round exports.
@@ -67,7 +79,10 @@ struct Export<'a> {
 pub(crate) async fn run(arguments: &ExportArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
     let stream = find_stream(client, &arguments.stream).await?;
     let source = Source { stream: &stream.name, created_at: stream.created_at };
-    let table = Table::open(&arguments.to, &source, arguments.file_size.try_into().unwrap_or(usize::MAX))?;
+    let times_of_day =
+        arguments.times_of_day.as_ref().map(|it| if it == "text" { TimesOfDay::Text } else { TimesOfDay::Time });
+    let options = TableOptions { column_prefix: arguments.column_prefix.clone(), times_of_day };
+    let table = Table::open(&arguments.to, &source, &options, arguments.file_size.try_into().unwrap_or(usize::MAX))?;
     let losses = Losses::new(client, &arguments.stream);
     let mut export = Export { arguments, client, table, losses, report: Report::new(output) };
     let outcome = tokio::select! {
@@ -118,7 +133,7 @@ impl Export<'_> {
                 Err(failure) => failed_count += self.pass_over(failure)?,
             }
         }
-        let mut rows = Rows::new(client, name).await?;
+        let mut rows = Rows::new(client, name, self.table.named_types()).await?;
         self.report.bar = progress::messages(Some(parts.iter().map(|it| it.offsets.end.since(it.offsets.start)).sum()));
         self.sample(&mut rows, &parts).await;
         for Part { partition, offsets } in parts {
@@ -161,7 +176,7 @@ impl Export<'_> {
             for some in [offsets.start..newest, newest..offsets.end] {
                 let mut left = half;
                 let expect = |row: &Row<'_>| {
-                    self.table.expect(row.content);
+                    self.table.expect(row);
                     left -= 1;
                     Ok(if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
                 };

@@ -1,5 +1,6 @@
 //! `schemas`: commands for the registry of schemas.
 
+mod ambiguous;
 mod copy;
 mod put;
 mod registry;
@@ -32,9 +33,11 @@ pub(crate) enum SchemasCommand {
     Config(settings::ConfigArguments),
     /// Show or change whether schemas can be changed.
     Mode(settings::ModeArguments),
-    /// Copy all subjects, versions, ids and levels from another registry. It can be repeated.
+    /// List the imported and older Protobuf ids whose nested messages have other indexes in Java than in Go.
+    Ambiguous,
+    /// Copy all subjects, versions, ids and settings from another registry. It can be repeated.
     Import(RegistryArguments),
-    /// Copy all subjects, versions, ids and levels to another registry. It can be repeated.
+    /// Copy all subjects, versions, ids and settings to another registry. It can be repeated.
     Export(RegistryArguments),
 }
 
@@ -73,6 +76,7 @@ pub(crate) async fn run(
         SchemasCommand::Delete(arguments) => delete(arguments, client, output).await,
         SchemasCommand::Config(arguments) => settings::config(arguments, client, output).await,
         SchemasCommand::Mode(arguments) => settings::mode(arguments, client, output).await,
+        SchemasCommand::Ambiguous => ambiguous::list(client, output).await,
         SchemasCommand::Import(other) => {
             copy::run(Registry::Other(&other.client(connection.timeout)?), Registry::Own(client), output).await
         }

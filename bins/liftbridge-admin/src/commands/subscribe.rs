@@ -10,6 +10,7 @@ use futures_util::{Stream, StreamExt};
 use liftbridge_client::{
     Client, Offset, PartitionId, PartitionName, ReceivedMessage, Start, Stop, Subscribe, SubscribeError, Subscription,
 };
+use liftbridge_schemas::DecodedMessage;
 
 use crate::arguments::ConnectionArguments;
 use crate::commands::partitions::{of_stream, readable_end};
@@ -61,8 +62,8 @@ pub(crate) struct SubscribeArguments {
     /// Write nothing but each value and a line feed.
     #[arg(long)]
     values: bool,
-    /// Show each value as JSON, by its schema. With --values, `publish --encode` takes the output. A value that cannot
-    /// be decoded is shown as it is, with the reason.
+    /// Show values and keys as JSON, by their schemas. With --values, `publish --encode` takes the output. A value that
+    /// cannot be decoded is shown as it is, with the reason.
     #[arg(long)]
     decode: bool,
 }
@@ -177,15 +178,12 @@ impl<'a> Writer<'a> {
     }
 
     async fn write(&mut self, message: &ReceivedMessage) -> Result<(), Failure> {
-        let mut decoded = None;
-        if let Some(decoding) = &mut self.decoding {
-            let headers = Vec::from_iter(message.headers.iter().map(|(name, value)| (name.as_bytes(), &value[..])));
-            decoded = decoding
-                .decode(&Encoded { value: &message.value, has_key: message.key.is_some(), headers: &headers })
-                .await;
-        }
+        let decoded = match &mut self.decoding {
+            Some(decoding) => decoding.decode(&Encoded::of(message)).await,
+            None => DecodedMessage::default(),
+        };
         if self.arguments.values {
-            match decoded {
+            match decoded.value {
                 Some(Ok(decoded)) => return self.output.bytes_line(decoded.json.as_bytes()),
                 Some(Err(reason)) => {
                     let ReceivedMessage { partition, offset, .. } = message;
@@ -196,9 +194,7 @@ impl<'a> Writer<'a> {
             return self.output.bytes_line(&message.value);
         }
         let mut view = MessageView::received(message);
-        if let Some(decoded) = decoded {
-            view.decode(decoded);
-        }
+        view.decode(decoded);
         match self.output.format() {
             Format::Json => self.output.json(&view),
             Format::Table => {

@@ -15,9 +15,22 @@ const MEMORY: Purpose = Purpose {
     refusal: "running requests of this user fill its part of the 256 MiB for compiled schemas: use fewer at a time",
 };
 
+/// An id. Each context of an outside registry has its own ones.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ScopedId {
+    pub(crate) id: i32,
+    pub(crate) context: Option<String>,
+}
+
+impl From<i32> for ScopedId {
+    fn from(id: i32) -> Self {
+        Self { id, context: None }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct CompiledSchemas {
-    by_id: BTreeMap<i32, Entry>,
+    by_id: BTreeMap<ScopedId, Entry>,
     memory: Pool,
 }
 
@@ -35,8 +48,8 @@ impl Default for CompiledSchemas {
 }
 
 impl CompiledSchemas {
-    pub(crate) fn get(&self, id: i32) -> Option<Arc<Schema>> {
-        self.by_id.get(&id)?.schema.upgrade()
+    pub(crate) fn get(&self, id: &ScopedId) -> Option<Arc<Schema>> {
+        self.by_id.get(id)?.schema.upgrade()
     }
 
     /// For a registry that was replaced. Its ids may stand for other schemas now.
@@ -45,8 +58,13 @@ impl CompiledSchemas {
     }
 
     /// Returns the schema to use. That is another one if two requests have compiled it at the same time.
-    pub(crate) fn insert(&mut self, id: i32, schema: &Arc<Schema>, owner: Option<&Owner>) -> Result<Arc<Schema>, Full> {
-        if let Some(known) = self.get(id) {
+    pub(crate) fn insert(
+        &mut self,
+        id: ScopedId,
+        schema: &Arc<Schema>,
+        owner: Option<&Owner>,
+    ) -> Result<Arc<Schema>, Full> {
+        if let Some(known) = self.get(&id) {
             return Ok(known);
         }
         self.by_id.retain(|_, entry| entry.schema.strong_count() > 0);
@@ -72,10 +90,10 @@ mod tests {
             ..CompiledSchemas::default()
         };
         let ada = Owner::user("ada");
-        let held = Vec::from_iter((1..=8).map_while(|id| compiled.insert(id, &schema(), Some(&ada)).ok()));
+        let held = Vec::from_iter((1..=8).map_while(|id| compiled.insert(id.into(), &schema(), Some(&ada)).ok()));
         assert_eq!(held.len(), 6);
-        assert!(compiled.insert(9, &schema(), Some(&Owner::user("bob"))).is_ok());
+        assert!(compiled.insert(9.into(), &schema(), Some(&Owner::user("bob"))).is_ok());
         drop(held);
-        assert!(compiled.insert(7, &schema(), Some(&ada)).is_ok());
+        assert!(compiled.insert(7.into(), &schema(), Some(&ada)).is_ok());
     }
 }

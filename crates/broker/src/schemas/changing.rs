@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use liftbridge_auth::{Authorized, Owner};
 use liftbridge_commitlog::kafka_offset;
+use liftbridge_metadata_raft::SUBJECT_SETTINGS_LEVEL;
 use liftbridge_partition::{Classified, Publish, PublishError, PublishReply};
 use liftbridge_schemas::{Change, Code, Decision, Outcome, Record, RegistryError};
 use liftbridge_types::internal_streams::SCHEMAS;
@@ -51,6 +52,9 @@ impl SchemaCalls<'_> {
             return Ok(plan.decision.outcome);
         }
 
+        if change.has_newer_settings() {
+            self.broker.check_level(SUBJECT_SETTINGS_LEVEL).map_err(|error| Code::BadLevel.because(error))?;
+        }
         // This comes before the turn, which the change that skips the ids needs.
         self.wait_until_writable(&change, deadline).await?;
         let mut turn = self.node.schemas.writing.claim(owner.as_ref());

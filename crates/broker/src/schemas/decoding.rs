@@ -7,7 +7,10 @@ use std::sync::Arc;
 use liftbridge_auth::Authorized;
 use liftbridge_commitlog::{Record, empty_means_null};
 use liftbridge_pool::TimeSlice;
-use liftbridge_schemas::{Decoded, Decoder, LookupAnswer, Part, SchemaLookup, VALUE_ID_HEADER, ValidateError};
+use liftbridge_schemas::{
+    Decoded, DecodedMessage, Decoder, KEY_ID_HEADER, KeyDecoder, LookupAnswer, Part, SchemaLookup, VALUE_ID_HEADER,
+    ValidateError,
+};
 use liftbridge_types::SchemaName;
 use tokio::time::Instant;
 
@@ -17,6 +20,7 @@ use crate::broker::SchemaCalls;
 /// The schemas of some messages.
 pub struct Decoding {
     decoder: Decoder,
+    keys: KeyDecoder,
     lookups: Lookups,
     message_count: usize,
     /// The schemas that those messages name, and that are not at hand.
@@ -34,9 +38,11 @@ impl SchemaCalls<'_> {
         records: &Arc<[Record]>,
         may_read: impl Fn(&str) -> bool + Send + Sync + 'static,
     ) -> Decoding {
-        let rule = self.node.replicas.streams.get(stream).and_then(|it| it.schemas.as_ref()?.value.clone());
+        let rules = self.node.replicas.streams.get(stream).and_then(|it| it.schemas.clone());
+        let decoder = Decoder::new(rules.as_ref().and_then(|rules| rules.value.clone()));
         let mut decoding = Decoding {
-            decoder: Decoder::new(rule),
+            keys: KeyDecoder::new(stream, rules.and_then(|rules| rules.key.clone()), &decoder),
+            decoder,
             lookups: Lookups::new(self.broker, request.owner(), Freshness::ThisRequest),
             message_count: records.len(),
             needs: BTreeSet::new(),
@@ -62,16 +68,15 @@ impl Decoding {
     fn with_needs_of(mut self, records: &[Record]) -> Self {
         let slice = TimeSlice::begin();
         for (index, record) in records.iter().enumerate().take(self.message_count) {
-            let value = value_of(record);
-            // The server may drop its answer before the message is decoded.
-            if let Some(name) = value.schema_name() {
-                self.lookups.keep(name);
-            }
-            if let Err(ValidateError::NeedsLookup(name)) = self.decoder.prepare(value, &self.lookups)
-                && self.lookups.failure(&name).is_none()
-                && self.needs.len() < NAMES_MAX
-            {
-                self.needs.insert(name);
+            let value = prepare(&self.decoder, value_of(record), &mut self.lookups);
+            let key = key_of(record).map_or(Ok(()), |key| self.prepare_key(key));
+            for prepared in [value, key] {
+                if let Err(ValidateError::NeedsLookup(name)) = prepared
+                    && self.lookups.failure(&name).is_none()
+                    && self.needs.len() < NAMES_MAX
+                {
+                    self.needs.insert(name);
+                }
             }
             if slice.is_over() {
                 self.message_count = index + 1;
@@ -81,19 +86,37 @@ impl Decoding {
         self
     }
 
+    fn prepare_key(&mut self, key: Part<'_>) -> Result<(), ValidateError> {
+        let Some(decoder) = self.keys.for_key(key, &self.lookups)? else { return Ok(()) };
+        if let Some(subject) = self.keys.usual_subject() {
+            self.lookups.keep(subject.clone());
+        }
+        prepare(decoder, key, &mut self.lookups)
+    }
+
     /// For how many of the messages it has the schemas. That is at least one, if there was one.
     pub fn message_count(&self) -> usize {
         self.message_count
     }
 
-    /// Whether a message should have a schema. If not, it is no fault that it cannot be decoded.
-    pub fn expects_schema(&self, record: &Record) -> bool {
-        self.decoder.expects_schema(value_of(record))
+    /// The JSON of one of the messages. Decode only in a job of the [compute pool](crate::Broker::compute): a few bytes
+    /// can stand for megabytes.
+    pub fn decode(&self, record: &Record) -> DecodedMessage {
+        DecodedMessage { key: self.decode_key(record), value: self.decode_value(record) }
     }
 
-    /// The JSON of one of the messages, or why there is none. `None` for a tombstone. Call it only in a job of the
-    /// [compute pool](crate::Broker::compute): a few bytes can stand for megabytes.
-    pub fn decode(&self, record: &Record) -> Option<Result<Decoded, String>> {
+    /// The same, but a value without a schema is no fault.
+    pub fn decode_if_encoded(&self, record: &Record) -> DecodedMessage {
+        let value = if self.decoder.expects_schema(value_of(record)) { self.decode_value(record) } else { None };
+        DecodedMessage { key: self.decode_key(record), value }
+    }
+
+    fn decode_key(&self, record: &Record) -> Option<Decoded> {
+        let key = key_of(record)?;
+        self.keys.for_key(key, self).ok()??.decode(key, self).ok()
+    }
+
+    fn decode_value(&self, record: &Record) -> Option<Result<Decoded, String>> {
         let value = value_of(record);
         let headers = record.headers.iter().map(|it| (&it.name[..], &it.value[..]));
         if !self.decoder.has_work(value, || empty_means_null(record.key.is_some(), headers)) {
@@ -123,7 +146,22 @@ impl fmt::Debug for Decoding {
     }
 }
 
+fn prepare(decoder: &Decoder, part: Part<'_>, lookups: &mut Lookups) -> Result<(), ValidateError> {
+    // The server may drop its answer before the message is decoded.
+    if let Some(name) = decoder.schema_name(part) {
+        lookups.keep(name);
+    }
+    decoder.prepare(part, lookups)
+}
+
 fn value_of(record: &Record) -> Part<'_> {
-    let header = record.headers.iter().rfind(|header| header.name == VALUE_ID_HEADER);
-    Part { bytes: &record.value, header: header.map(|header| &header.value[..]) }
+    Part { bytes: &record.value, header: last_header(record, VALUE_ID_HEADER) }
+}
+
+fn key_of(record: &Record) -> Option<Part<'_>> {
+    Some(Part { bytes: record.key.as_deref()?, header: last_header(record, KEY_ID_HEADER) })
+}
+
+fn last_header<'a>(record: &'a Record, name: &str) -> Option<&'a [u8]> {
+    record.headers.iter().rfind(|header| header.name == name).map(|header| &header.value[..])
 }

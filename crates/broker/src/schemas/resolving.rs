@@ -6,13 +6,18 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all};
 use liftbridge_auth::{Authorized, Owner};
-use liftbridge_schemas::{Bundle, Code, Deleted, LookupAnswer, RegistryError, ResolvedSchema, Schema, View};
+use liftbridge_schemas::confluent::{context_of, context_of_subject};
+use liftbridge_schemas::{
+    Bundle, Code, Deleted, LookupAnswer, RegistryError, ResolvedSchema, Schema, View, adopt_message_indexes,
+};
 use liftbridge_types::{RegisteredSchema, SchemaDefinition, SchemaName};
 use metrics::Unit;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::broker::{Broker, SchemaCalls};
-use crate::schema_state::{Attempt, CopyVersion, LastAttempt, Lookup, OutsideRegistry, RegistrySource, SchemaState};
+use crate::schema_state::{
+    Attempt, CopyVersion, LastAttempt, Lookup, OutsideRegistry, RegistrySource, SchemaState, ScopedId,
+};
 
 /// An outside registry is asked about one name at most once in this time.
 pub(super) const ASK_INTERVAL: Duration = Duration::from_secs(1);
@@ -121,7 +126,9 @@ impl<'a> SchemaCalls<'a> {
         name: &SchemaName,
         owner: Option<&Owner>,
     ) -> Result<Option<RegisteredSchema>, String> {
-        self.request(owner, self.outside().ok_or("there is no outside registry")?.schema(name)).await
+        let mut found = self.request(owner, self.outside().ok_or("there is no outside registry")?.schema(name)).await?;
+        found.iter_mut().for_each(adopt_message_indexes);
+        Ok(found)
     }
 
     /// Makes one request to the outside registry when it is the user's turn, and notes whether it has failed.
@@ -169,7 +176,7 @@ impl<'a> SchemaCalls<'a> {
 
         let Snapshot { view, version, .. } = self.node.schemas.snapshot();
         // Holding a compiled schema makes sure that it need not be compiled again on this thread.
-        let compiled = view.schema(&name).map(|stored| self.node.schemas.compiled.lock().get(stored.id));
+        let compiled = view.schema(&name).map(|stored| self.node.schemas.compiled.lock().get(&stored.id.into()));
         let node = Arc::clone(self.node);
         let compiler = owner.clone();
 
@@ -240,7 +247,9 @@ impl<'a> SchemaCalls<'a> {
         owner: Option<Owner>,
     ) -> Result<Option<Arc<ResolvedSchema>>, String> {
         let Some(registered) = self.ask_outside(name, owner.as_ref()).await? else { return Ok(None) };
-        let compiled = self.node.schemas.compiled.lock().get(registered.id);
+        let context = context_of(name).or_else(|| context_of_subject(&registered.versions.first()?.subject));
+        let scoped = ScopedId { id: registered.id, context: context.map(str::to_owned) };
+        let compiled = self.node.schemas.compiled.lock().get(&scoped);
         let mut bundle = Ok(Bundle::new(registered.definition.clone()));
         while compiled.is_none()
             && let Ok(open) = &mut bundle
@@ -253,7 +262,7 @@ impl<'a> SchemaCalls<'a> {
         }
 
         let node = Arc::clone(self.node);
-        let compile = move || node.schemas.with_compiled(registered, |_| bundle, owner.as_ref());
+        let compile = move || node.schemas.with_compiled(scoped, registered, |_| bundle, owner.as_ref());
         // Other users may wait for the same answer, so this job must not wait behind those of one user.
         let found = if compiled.is_some() { compile() } else { self.compute(None, compile).await };
         Ok(Some(Arc::new(found.map_err(|error| error.text)?)))
@@ -283,23 +292,29 @@ impl SchemaState {
 
         let deleted_in =
             view.uses(registered.id, Deleted::Included).filter(|it| it.is_deleted).map(|it| it.at.subject).collect();
-        let found =
-            self.with_compiled(registered, |definition| view.bundle(definition).map_err(|error| error.text), owner)?;
+        let found = self.with_compiled(
+            registered.id.into(),
+            registered,
+            |definition| view.bundle(definition).map_err(|error| error.text),
+            owner,
+        )?;
         Ok(Some(Arc::new(ResolvedSchema { deleted_in, ..found })))
     }
 
     /// Compiles the schema, unless that was done before. Fails if its user has no memory for it.
     fn with_compiled(
         &self,
+        scoped: ScopedId,
         RegisteredSchema { id, mut versions, definition, .. }: RegisteredSchema,
         bundle_of: impl FnOnce(&SchemaDefinition) -> Result<Bundle, String>,
         owner: Option<&Owner>,
     ) -> Result<ResolvedSchema, RegistryError> {
         let compile = || Schema::compile(&bundle_of(&definition)?).map_err(|invalid| RegistryError::from(invalid).text);
-        let known = self.compiled.lock().get(id);
+        let known = self.compiled.lock().get(&scoped);
         let mut schema = known.map_or_else(|| compile().map(Arc::new), Ok);
         if let Ok(schema) = &mut schema {
-            *schema = self.compiled.lock().insert(id, schema, owner).map_err(|full| Code::OverLimit.because(full))?;
+            *schema =
+                self.compiled.lock().insert(scoped, schema, owner).map_err(|full| Code::OverLimit.because(full))?;
         }
         versions.sort();
         Ok(ResolvedSchema { id, versions, deleted_in: Vec::new(), schema })

@@ -26,7 +26,7 @@ pub(super) fn guid(bytes: &[u8]) -> Option<u128> {
 
 pub(super) fn name(name: &SchemaName) -> Option<Name> {
     Some(match name {
-        SchemaName::Id(id) => Name::Id(*id),
+        SchemaName::Id(id) | SchemaName::IdInContext { id, .. } => Name::Id(*id),
         SchemaName::Guid(guid) => Name::Guid(guid_to_wire(*guid)),
         SchemaName::Latest(subject) => Name::Latest(subject.clone()),
         SchemaName::Version(at) => {

@@ -27,9 +27,19 @@ impl SubjectChanges {
         Self(v1::ConfigureSubjectRequest { policy: Some(policy.into()), ..self.0 })
     }
 
-    /// `READWRITE`, `READONLY` or `IMPORT`.
+    /// `READWRITE`, `READONLY`, `READONLY_OVERRIDE` or `IMPORT`.
     pub fn mode(self, mode: impl Into<String>) -> Self {
         Self(v1::ConfigureSubjectRequest { mode: Some(mode.into()), ..self.0 })
+    }
+
+    /// Any settings, as the JSON of Confluent's `PUT /config`, such as `{"normalize": true}`.
+    pub fn config_json(self, json: impl Into<String>) -> Self {
+        Self(v1::ConfigureSubjectRequest { config_json: Some(json.into()), ..self.0 })
+    }
+
+    /// New schemas of all subjects get ids above this one, because another registry has given out the lower ones.
+    pub fn reserve_ids_up_to(self, id: i32) -> Self {
+        Self(v1::ConfigureSubjectRequest { last_reserved_id: Some(id), ..self.0 })
     }
 
     /// Goes by the default level and policy again.
@@ -55,6 +65,11 @@ pub struct SubjectSettings {
     pub mode: String,
     /// Whether the level is the subject's own. If not, it is the default.
     pub has_own_level: bool,
+    /// Whether the mode is the subject's own.
+    pub has_own_mode: bool,
+    /// The subject's own settings, or the defaults, as the JSON of Confluent's `GET /config`. It is empty if the server
+    /// is too old for [`SubjectChanges::config_json`] and [`SubjectChanges::reserve_ids_up_to`], and has ignored them.
+    pub own_config_json: String,
 }
 
 impl Client {
@@ -77,8 +92,8 @@ impl Client {
     ) -> Result<SubjectSettings, SchemaError> {
         let request = v1::ConfigureSubjectRequest { subject: subject.map(str::to_owned), ..changes.0 };
         let call = |mut it: SchemasClient, request| async move { it.configure_subject(request).await };
-        let (v1::SubjectSettings { level, policy, mode, has_own_level }, _) =
+        let (v1::SubjectSettings { level, policy, mode, has_own_level, has_own_mode, own_config_json }, _) =
             self.router().call_any(request, call).await?;
-        Ok(SubjectSettings { level, policy, mode, has_own_level })
+        Ok(SubjectSettings { level, policy, mode, has_own_level, has_own_mode, own_config_json })
     }
 }

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use axum::http::request::Parts;
 use liftbridge_broker::{
-    DeadLetterCursor, DeadLetterFilter, Decoding, Record, StoredDeadLetter, named_streams, record_copy,
-    record_memory_bytes,
+    DeadLetterCursor, DeadLetterFilter, Decoding, StoredDeadLetter, named_streams, record_copy, record_memory_bytes,
 };
 use liftbridge_pool::Claim;
 use liftbridge_queues::Reason;
@@ -17,7 +16,7 @@ use tokio::time::Instant;
 use crate::context::Caller;
 use crate::login::Requester;
 use crate::parameters::Parameters;
-use crate::read::{DecodedJson, DecodedValues, StreamRecord, Values, decode_first, write_message};
+use crate::read::{DecodedValues, StreamRecord, Values, decode_first, write_message};
 use crate::refusal::Refusal;
 
 pub(super) const REASONS: &str = "`tries`, `rejected` or `report`";
@@ -95,7 +94,7 @@ impl LetterPage {
         if query.values == Values::Decoded {
             Box::pin(page.decode(caller, queue)).await?;
         } else {
-            page.decoded.values.resize_with(page.letters.len(), || None);
+            page.decoded.values.resize_with(page.letters.len(), Default::default);
         }
         Ok(page)
     }
@@ -135,17 +134,13 @@ impl LetterPage {
             let original = named_streams(&queue).find(|name| letter.has_body && *name == letter.origin.stream);
             records.push(StreamRecord { stream: original.unwrap_or(route.stream.as_str()), record });
         }
-        self.decoded = decode_first(caller, &records, &self.memory, decode_if_encoded).await?;
+        self.decoded = decode_first(caller, &records, &self.memory, Decoding::decode_if_encoded).await?;
         if let Some(first_left) = self.letters.get(self.decoded.values.len()) {
             self.next = Some(cursor_at(first_left));
             self.letters.truncate(self.decoded.values.len());
         }
         Ok(())
     }
-}
-
-fn decode_if_encoded(decoding: &Decoding, record: &Record) -> DecodedJson {
-    if decoding.expects_schema(record) { decoding.decode(record) } else { None }
 }
 
 impl<M> LetterRow<M> {

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
 use super::call::{Call, failed, read, unknown};
-use super::{access, backups, queues};
+use super::{access, backups, queues, schemas};
 use crate::publish::{encode_message, partition_of_key};
 use crate::refusal::Refusal;
 
@@ -48,6 +48,7 @@ pub(super) async fn change(call: &Call<'_>, name: &str, body: Body) -> Result<Va
     match name {
         "publish" => return publish(call, body).await,
         "move-queue" => return queues::move_queue(call, read(body, REQUEST_BYTES_MAX).await?).await,
+        "schema" => return schemas::register(call, body).await,
         "access" => return access::change(call, read(body, REQUEST_BYTES_MAX).await?).await,
         _ => switch(call, name, read(body, REQUEST_BYTES_MAX).await?).await?,
     }

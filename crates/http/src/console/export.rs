@@ -11,6 +11,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt as _, stream};
 use liftbridge_ingest_formats::{Cells, json_members, json_string, time_text};
+use liftbridge_schemas::DecodedMessage;
 use liftbridge_types::PartitionId;
 use serde_json::json;
 use tokio::time::timeout;
@@ -77,11 +78,12 @@ async fn next_piece(Search { reader, .. }: &mut Search, format: &Format) -> Resu
             (Some((partition, found)), Format::Ndjson) => {
                 let subject = reader.stream().subject.of_partition(PartitionId::new(partition).unwrap_or_default());
                 piece.extend(format!(r#"{{"partition":{partition}"#).bytes());
-                let decoded = match found.decoded {
+                let value = match found.decoded {
                     DecodedValue::Schema(decoded) => Some(Ok(decoded)),
                     DecodedValue::Failed(reason) => Some(Err(reason)),
                     DecodedValue::MessagePack(_) | DecodedValue::Nothing => None,
                 };
+                let decoded = DecodedMessage { key: found.decoded_key, value };
                 write_message(&found.record, &subject, Values::Text, decoded, &mut piece);
                 piece.extend(b"}\n");
             }
@@ -116,13 +118,16 @@ fn csv_row(partition: u32, found: &Match, columns: &[String]) -> Result<String, 
     let mut cells = vec![partition.to_string(), record.offset.to_string(), time_text(record.time)];
     cells.push(found.producer_time().map(time_text).unwrap_or_default());
     let key = record.key.as_deref();
-    cells.push(key.and_then(as_text).map(text_cell).unwrap_or_default());
+    let key_text = found.decoded_key.as_ref().map(|key| key.json.as_str()).or(key.and_then(as_text));
+    cells.push(key_text.map(text_cell).unwrap_or_default());
     cells.push(key.filter(|key| as_text(key).is_none()).map(hex).unwrap_or_default());
     let text_or_hex = |bytes: &[u8]| as_text(bytes).map_or_else(|| hex(bytes), str::to_owned);
     let headers = Vec::from_iter(record.headers.iter().map(|it| [text_or_hex(&it.name), text_or_hex(&it.value)]));
     cells.push(if headers.is_empty() { String::new() } else { text_cell(&json!(headers).to_string()) });
     cells.extend(field_cells(found.text().unwrap_or_default(), columns)?);
-    cells.push(found.text().filter(|_| !found.is_null()).map(text_cell).unwrap_or_default());
+    cells.push(
+        found.decoded.json().or(as_text(&record.value)).filter(|_| !found.is_null()).map(text_cell).unwrap_or_default(),
+    );
     // Bytes can look like MessagePack by chance, so only a schema replaces them.
     let has_text = as_text(&record.value).is_some() || matches!(decoded, DecodedValue::Schema(_));
     cells.push(if has_text { String::new() } else { hex(&record.value) });
@@ -144,8 +149,9 @@ fn field_cells(value: &str, columns: &[String]) -> Result<Vec<String>, String> {
     Ok(fields.into_iter().map(|json| json.map(field_cell).unwrap_or_default()).collect())
 }
 
+/// The bytes of a small number are UTF-8 too, but texts lack the lowest control characters.
 fn as_text(bytes: &[u8]) -> Option<&str> {
-    std::str::from_utf8(bytes).ok()
+    std::str::from_utf8(bytes).ok().filter(|_| bytes.iter().all(|byte| *byte >= 7))
 }
 
 /// Base64 can begin with `+`, which a spreadsheet takes for a formula.

@@ -28,6 +28,7 @@ pub(super) fn view(partition: u32, found: &Match) -> Value {
         "time": time_text(record.time),
         "producer_time": found.producer_time().map(time_text),
         "key": record.key.as_ref().map(|key| bytes(key, NAME_BYTES_MAX)),
+        "decoded_key": found.decoded_key.as_ref().map(|key| bytes(key.json.as_bytes(), NAME_BYTES_MAX)),
         "value": bytes(&record.value, VALUE_BYTES_MAX),
         "is_null": found.is_null(),
         "decoded": found.decoded.json().map(|json| bytes(json.as_bytes(), VALUE_BYTES_MAX)),

@@ -1,11 +1,12 @@
 //! The subjects of the registry, and their versions.
 
-use liftbridge_schemas::RegistryError;
+use axum::body::Body;
 use liftbridge_schemas::confluent::SchemaJson;
+use liftbridge_schemas::{Deleted, Registration, RegistryError, TEXT_BYTES_MAX};
 use liftbridge_types::{SchemaName, SubjectVersion};
 use serde_json::{Value, json};
 
-use super::call::{Call, failed};
+use super::call::{Call, failed, read};
 use crate::refusal::{Code, Refusal};
 
 /// The subjects after the parameter `after`.
@@ -28,17 +29,33 @@ pub(super) async fn describe(call: &Call<'_>) -> Result<Value, Refusal> {
         (Err(_), None) => SchemaName::Latest(call.text("subject").to_owned()),
     };
     let found = call.caller.schema(&call.broker, &name).await.map_err(refused)?;
-    let level = async {
-        let config = call.caller.registry(&call.broker, name.subject()).await?.config(name.subject(), true)?;
-        Ok::<_, RegistryError>(config.level.unwrap_or_default().name())
-    };
-    let level = if name.subject().is_some() { level.await.ok() } else { None };
+    let subject = name.subject();
+    let view = if subject.is_some() { call.caller.registry(&call.broker, subject).await.ok() } else { None };
+    let level =
+        view.as_ref().and_then(|view| view.config(subject, true).ok()).map(|it| it.level.unwrap_or_default().name());
+    let previous = found.versions.first().zip(view).and_then(|(at, view)| {
+        let all = view.versions(&at.subject, Deleted::Included).ok()?;
+        all.iter().map(|entry| entry.at.version).rfind(|version| *version < at.version)
+    });
     let versions = found.versions.iter().map(|at| json!({ "subject": at.subject, "version": at.version }));
     Ok(json!({
         "id": found.id, "type": found.definition.schema_type.name(), "text": found.definition.text, "level": level,
+        "previous": previous,
+        "metadata": found.definition.metadata,
+        "rules": found.definition.rule_set,
         "references": SchemaJson::of(&found.definition).references.unwrap_or_default(),
         "versions": Vec::from_iter(versions),
     }))
+}
+
+/// Adds the schema in the body to the parameter `subject`.
+pub(super) async fn register(call: &Call<'_>, body: Body) -> Result<Value, Refusal> {
+    let subject = call.text("subject");
+    // A client without any right to the subject must not make the server hold a large body.
+    call.caller.registry(&call.broker, Some(subject)).await.map_err(refused)?;
+    let definition = read::<SchemaJson>(body, 2 * TEXT_BYTES_MAX).await?.take_definition().map_err(refused)?;
+    let entry = call.caller.register(&call.broker, Registration::new(subject, definition)).await.map_err(refused)?;
+    Ok(json!({ "id": entry.schema.id, "version": entry.at.version }))
 }
 
 /// A page shows its login form only after a 401.

@@ -10,7 +10,7 @@ use liftbridge_ingest_formats::{
     Quotes,
 };
 use liftbridge_listener::StoredContext;
-use liftbridge_schemas::EncoderChoice;
+use liftbridge_schemas::{DateRules, Dates, EncoderChoice};
 use liftbridge_types::{AckPolicy, DELAY_HEADER, DELIVER_AT_HEADER, Header, TIME_TO_LIVE_HEADER, time_to_live};
 
 use super::held::HeldBody;
@@ -32,6 +32,7 @@ pub(crate) struct Plan {
     /// For a stream with a schema: what encodes the rows, and whether fields that it lacks are left out.
     pub(super) schema: EncoderChoice,
     pub(super) drops_extra: bool,
+    pub(super) dates: DateRules,
     pub(crate) ack_policy: AckPolicy,
     pub(crate) skips_bad_rows: bool,
     pub(super) partition: Option<u32>,
@@ -54,6 +55,7 @@ impl Plan {
             options: Options { message_bytes_max: api.message_bytes_max, ..Options::new(layout) },
             schema: EncoderChoice::default(),
             drops_extra: false,
+            dates: DateRules::default(),
             ack_policy: AckPolicy::All,
             skips_bad_rows: false,
             partition: None,
@@ -100,6 +102,8 @@ impl Plan {
             plan.schema.version = parameters.value("schema_version", "a number from 1", version)?;
             plan.schema.message = parameters.value("message", "the name of a record or message", name)?;
             plan.drops_extra = parameters.is("extra", "drop", "refuse")?;
+            plan.dates.dates = parameters.value("dates", Dates::NAMES, Dates::named)?;
+            plan.dates.utc_offset = parameters.value("utc_offset", DateRules::OFFSETS, DateRules::parse_utc_offset)?;
         }
         if options.layout == Layout::Whole {
             let content_type = head.headers.get("content-type").filter(|_| !media.says_nothing());

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use liftbridge_broker::{PublishError, SchemaChecker, StreamOutline};
 use liftbridge_ingest_formats::{BadRow, ColumnType, Format, JsonRow, Layout, Parser, Row, RowEncoder, RowFault};
-use liftbridge_schemas::{Encoder, EncoderChoice, RowRules};
+use liftbridge_schemas::{DateRules, Encoder, EncoderChoice, RowRules};
 use liftbridge_types::Message;
 
 use super::plan::Plan;
@@ -46,8 +46,10 @@ impl RowSchema {
             None => None,
         };
         let only_counts = checker.as_ref().is_some_and(SchemaChecker::only_counts);
-        if encoder.is_none() && !only_counts && (plan.schema != EncoderChoice::default() || plan.drops_extra) {
-            let error = "`schema_version`, `message` and `extra` need a stream that checks its values: \
+        let has_options =
+            plan.schema != EncoderChoice::default() || plan.drops_extra || plan.dates != DateRules::default();
+        if encoder.is_none() && !only_counts && has_options {
+            let error = "`schema_version`, `message`, `dates`, `utc_offset` and `extra` need a stream that checks its values: \
                          see `liftbridge-admin streams alter --schema-check`";
             return Err(Refusal::bad_parameter(error));
         }
@@ -73,10 +75,11 @@ impl RowSchema {
     pub(super) fn parser(&self, plan: &Plan) -> Parser {
         let mut options = plan.options.clone();
         let Some(encoder) = self.encoder.clone() else { return Parser::new(options) };
-        let mut rules = RowRules { drops_extra: plan.drops_extra, ..RowRules::default() };
+        let mut rules = RowRules { drops_extra: plan.drops_extra, dates: plan.dates, ..RowRules::default() };
         if let Layout::Csv(csv) = &mut options.layout {
             // The schema gives the types.
             (csv.default_type, rules.is_csv) = (ColumnType::Text, true);
+            csv.field_names = encoder.field_names();
         }
         let encode: RowEncoder = Box::new(move |JsonRow { value, headers, decimal_sign }| {
             let encoded = encoder.encode(value, headers, RowRules { decimal_sign, ..rules });

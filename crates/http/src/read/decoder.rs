@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use liftbridge_broker::{Decoding, Record};
 use liftbridge_pool::{Claim, TimeSlice};
-use liftbridge_schemas::Decoded;
+use liftbridge_schemas::DecodedMessage;
 use tokio::time::{Instant, timeout_at};
 
 use crate::context::Caller;
@@ -20,17 +20,16 @@ const DECODED_BYTES_TARGET: usize = 1024 * 1024;
 const FIRST_VALUE_TIME_MAX: Duration = Duration::from_secs(10);
 const FURTHER_VALUES_TIME_MAX: Duration = Duration::from_millis(500);
 
-/// A value as JSON, or why it has none. `None` for a tombstone.
-pub(crate) type DecodedJson = Option<Result<Decoded, String>>;
-
 /// What a step makes of one message.
 pub(crate) trait Output: Send + 'static {
     fn memory_bytes(&self) -> usize;
 }
 
-impl Output for DecodedJson {
+impl Output for DecodedMessage {
     fn memory_bytes(&self) -> usize {
-        self.as_ref().map_or(0, |decoded| decoded.as_ref().map_or_else(String::len, |it| it.json.len()))
+        let value =
+            self.value.as_ref().map_or(0, |decoded| decoded.as_ref().map_or_else(String::len, |it| it.json.len()));
+        value + self.key.as_ref().map_or(0, |key| key.json.len())
     }
 }
 
@@ -104,7 +103,7 @@ pub(crate) struct StreamRecord<'a> {
 
 #[derive(Default)]
 pub(crate) struct DecodedValues {
-    pub(crate) values: Vec<DecodedJson>,
+    pub(crate) values: Vec<DecodedMessage>,
     memory: Vec<Claim>,
 }
 
@@ -113,7 +112,7 @@ pub(crate) async fn decode_first(
     caller: &Caller,
     messages: &[StreamRecord<'_>],
     memory: &Claim,
-    decode: fn(&Decoding, &Record) -> DecodedJson,
+    decode: fn(&Decoding, &Record) -> DecodedMessage,
 ) -> Result<DecodedValues, Refusal> {
     let mut decoded = DecodedValues::default();
     let mut deadline = Instant::now() + FIRST_VALUE_TIME_MAX;

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use liftbridge_broker::{Decoding, Record, empty_means_null, kafka_producer_time, record_copy, record_memory_bytes};
 use liftbridge_ingest_formats::{json_string, msgpack_as_json};
 use liftbridge_pool::Claim;
+use liftbridge_schemas::{Decoded, DecodedMessage};
 use liftbridge_types::Timestamp;
 use memchr::memmem;
 
 use super::condition::{Condition, lower_case};
-use super::decoder::{DecodedJson, Output};
+use super::decoder::Output;
 use crate::context::Caller;
 use crate::refusal::Refusal;
 
@@ -32,6 +33,7 @@ pub(crate) struct Filter {
 pub(crate) struct Match {
     pub(crate) record: Record,
     pub(crate) decoded: DecodedValue,
+    pub(crate) decoded_key: Option<Decoded>,
     /// The matches of one step share their claim.
     pub(super) _memory: Option<Arc<Claim>>,
 }
@@ -40,7 +42,7 @@ pub(crate) struct Match {
 #[derive(Debug)]
 pub(crate) enum DecodedValue {
     Nothing,
-    Schema(liftbridge_schemas::Decoded),
+    Schema(Decoded),
     /// As JSON.
     MessagePack(String),
     /// It should have a schema, and cannot be decoded for this reason.
@@ -74,11 +76,18 @@ impl Filter {
 
     /// Texts and fields are searched in the decoded value, if there is one.
     pub(crate) fn apply(&self, record: &Record, decoding: Option<&Decoding>) -> Option<Match> {
-        let decoded = self.passes_head(record).then(|| DecodedValue::of(record, decoding))?;
+        let message =
+            self.passes_head(record).then(|| decoding.map(|it| it.decode_if_encoded(record)).unwrap_or_default())?;
+        let decoded = DecodedValue::of(record, message.value);
         let value = decoded.json().map_or(&record.value[..], str::as_bytes);
         let has_fields = self.fields.is_empty()
             || std::str::from_utf8(value).is_ok_and(|json| Condition::all_hold(&self.fields, json));
-        (has_fields && self.has_text(value)).then(|| Match { record: record_copy(record), decoded, _memory: None })
+        (has_fields && self.has_text(value)).then(|| Match {
+            record: record_copy(record),
+            decoded,
+            decoded_key: message.key,
+            _memory: None,
+        })
     }
 
     fn has_text(&self, value: &[u8]) -> bool {
@@ -107,8 +116,8 @@ fn unescaped(value: &[u8]) -> String {
 }
 
 impl DecodedValue {
-    fn of(record: &Record, decoding: Option<&Decoding>) -> Self {
-        match decoding.filter(|it| it.expects_schema(record)).and_then(|it| it.decode(record)) {
+    fn of(record: &Record, by_schema: Option<Result<Decoded, String>>) -> Self {
+        match by_schema {
             Some(decoded) => decoded.map_or_else(Self::Failed, Self::Schema),
             None => msgpack_as_json(&record.value).map_or(Self::Nothing, Self::MessagePack),
         }
@@ -116,7 +125,7 @@ impl DecodedValue {
 
     pub(crate) fn json(&self) -> Option<&str> {
         match self {
-            Self::Schema(liftbridge_schemas::Decoded { json, .. }) | Self::MessagePack(json) => Some(json),
+            Self::Schema(Decoded { json, .. }) | Self::MessagePack(json) => Some(json),
             Self::Nothing | Self::Failed(_) => None,
         }
     }
@@ -124,13 +133,13 @@ impl DecodedValue {
 
 impl Match {
     /// A message whose memory the caller has claimed.
-    pub(crate) fn new(record: Record, decoded: DecodedJson) -> Self {
-        let decoded = match decoded {
+    pub(crate) fn new(record: Record, message: DecodedMessage) -> Self {
+        let decoded = match message.value {
             Some(Ok(decoded)) => DecodedValue::Schema(decoded),
             Some(Err(reason)) => DecodedValue::Failed(reason),
             None => DecodedValue::Nothing,
         };
-        Self { record, decoded, _memory: None }
+        Self { record, decoded, decoded_key: message.key, _memory: None }
     }
 
     /// Makes a row or a view of it. That parses its JSON again and again, so a large one goes to the compute pool.
@@ -166,7 +175,9 @@ impl Match {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        record_memory_bytes(&self.record) + self.decoded.json().map_or(0, str::len)
+        record_memory_bytes(&self.record)
+            + self.decoded.json().map_or(0, str::len)
+            + self.decoded_key.as_ref().map_or(0, |key| key.json.len())
     }
 }
 

@@ -8,10 +8,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use liftbridge_broker::Record;
 use liftbridge_ingest_formats::write_json_text;
+use liftbridge_schemas::DecodedMessage;
 use liftbridge_types::{Offset, PartitionId, REPLY_HEADER, SUBJECT_HEADER, Subject, TimeText};
 use serde::de::IgnoredAny;
 
-use super::decoder::DecodedJson;
 use crate::parameters::Parameters;
 use crate::refusal::Refusal;
 
@@ -75,7 +75,7 @@ impl ItemWriter {
     }
 
     /// Writes an item of the partition with this index. The JSON has no line break.
-    pub(super) fn write(&self, index: usize, item: &Item, decoded: DecodedJson, json: &mut Vec<u8>) {
+    pub(super) fn write(&self, index: usize, item: &Item, decoded: DecodedMessage, json: &mut Vec<u8>) {
         let (partition, subject) = &self.partitions[index];
         write_number(br#"{"partition":"#, partition.get().into(), json);
         match item {
@@ -102,7 +102,7 @@ pub(crate) fn write_message(
     record: &Record,
     own_subject: &Subject,
     values: Values,
-    decoded: DecodedJson,
+    decoded: DecodedMessage,
     json: &mut Vec<u8>,
 ) {
     write_number(br#","offset":"#, record.offset.get(), json);
@@ -111,7 +111,10 @@ pub(crate) fn write_message(
         Some(key) => write_bytes("key", key, json),
         None => json.extend_from_slice(br#","key":null"#),
     }
-    match decoded {
+    if let Some(key) = decoded.key {
+        json.extend(format!(r#","key_json":{},"key_schema_id":{}"#, key.json, key.schema_id).bytes());
+    }
+    match decoded.value {
         Some(Ok(decoded)) => {
             write_json(decoded.json.as_bytes(), json);
             json.extend_from_slice(br#","schema_id":"#);
@@ -202,7 +205,12 @@ mod tests {
         };
         let mut json = Vec::new();
         let values = if embeds_json { Values::Json } else { Values::Text };
-        ItemWriter::new(&Subject::new("s").unwrap(), 1..3, values).write(1, &Item::Message(record), None, &mut json);
+        ItemWriter::new(&Subject::new("s").unwrap(), 1..3, values).write(
+            1,
+            &Item::Message(record),
+            DecodedMessage::default(),
+            &mut json,
+        );
         let start = r#"{"partition":2,"offset":17,"timestamp":"1970-01-01T00:00:00.000000000Z","#;
         String::from_utf8(json).unwrap().strip_prefix(start).unwrap().to_owned()
     }

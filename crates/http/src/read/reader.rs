@@ -15,10 +15,11 @@ use liftbridge_broker::{
 };
 use liftbridge_gate::{Meter, Need, Slot};
 use liftbridge_pool::{Claim, Pool};
+use liftbridge_schemas::DecodedMessage;
 use liftbridge_types::Offset;
 use tokio::time::{Instant, sleep};
 
-use super::decoder::{DecodeStep, DecodedJson, Outputs};
+use super::decoder::{DecodeStep, Outputs};
 use super::item::{Gap, GapReason, Item, ItemWriter, Values};
 use super::position::Position;
 use super::request::{ReadRequest, Start};
@@ -47,8 +48,8 @@ pub(crate) struct Reader {
     /// What was read and is not taken yet: the index, the item, and the offset after it.
     at_hand: VecDeque<(usize, Item, Offset)>,
     /// The values of the first of those messages, if the client wants them decoded.
-    decoded: Option<Outputs<DecodedJson>>,
-    decoding: Option<BoxFuture<'static, Outputs<DecodedJson>>>,
+    decoded: Option<Outputs<DecodedMessage>>,
+    decoding: Option<BoxFuture<'static, Outputs<DecodedMessage>>>,
     whole_reads: Pool,
     whole_read: Option<Claim>,
     /// Each partition is due, is being fetched, or waits for news.
@@ -138,7 +139,7 @@ impl Reader {
     /// Takes the next item, and writes it as JSON on one line.
     pub(super) fn take(&mut self, json: &mut Vec<u8>) {
         if let Some((index, item)) = self.take_indexed() {
-            let decoded = self.decoded.as_mut().and_then(|decoded| decoded.each.pop_front()).flatten();
+            let decoded = self.decoded.as_mut().and_then(|decoded| decoded.each.pop_front()).unwrap_or_default();
             self.writer.write(index, &item, decoded, json);
         }
     }

@@ -1,6 +1,5 @@
 //! One request to the registry: its client, its parameters and its body.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -8,12 +7,14 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use liftbridge_broker::Broker;
 use liftbridge_gate::Caller;
-use liftbridge_schemas::confluent::{SchemaJson, guid_text, parse_guid};
+use liftbridge_schemas::confluent::{SchemaJson, guid_text, parse_guid, without_default_context};
 use liftbridge_schemas::{
-    Code, Deleted, Entry, Imported, Registration, RegistryError, Schema, Stored, TEXT_BYTES_MAX, View,
+    ClientLibrary, Code, Deleted, Entry, Imported, Registration, RegistryError, Stored, TEXT_BYTES_MAX, TextFormat,
+    View, WantedVersion,
 };
 use liftbridge_types::SchemaType;
-use serde::de::DeserializeOwned;
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::{Answered, Failure};
 use crate::context::Api;
@@ -27,8 +28,28 @@ const BODY_BYTES_MAX: usize = 4 * TEXT_BYTES_MAX;
 pub(super) struct Call {
     pub(super) broker: Broker,
     pub(super) caller: Caller,
-    parameters: HashMap<String, String>,
+    parameters: Vec<(String, String)>,
+    library: ClientLibrary,
     body: SmallBody,
+}
+
+/// The members of a request that change the tags within a schema.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct TagChanges {
+    schema_tags_to_add: Option<Vec<IgnoredAny>>,
+    schema_tags_to_remove: Option<Vec<IgnoredAny>>,
+    propagate_schema_tags: Option<bool>,
+}
+
+impl TagChanges {
+    fn are_asked_for(&self) -> bool {
+        self.propagate_schema_tags == Some(true)
+            || [&self.schema_tags_to_add, &self.schema_tags_to_remove]
+                .into_iter()
+                .flatten()
+                .any(|tags| !tags.is_empty())
+    }
 }
 
 impl Call {
@@ -48,12 +69,17 @@ impl Call {
             }
         };
         let parameters = form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes()).into_owned().collect();
-        Ok(Self { broker: client.broker, caller: client.gate, parameters, body })
+        Ok(Self { broker: client.broker, caller: client.gate, parameters, library: library_of(head), body })
     }
 
     /// A parameter. Empty if it is missing.
     pub(super) fn text(&self, name: &str) -> &str {
-        self.parameters.get(name).map_or("", String::as_str)
+        self.texts(name).last().unwrap_or_default()
+    }
+
+    /// A parameter that can be repeated.
+    pub(super) fn texts(&self, name: &str) -> impl Iterator<Item = &str> {
+        self.parameters.iter().filter(move |(own, _)| own == name).map(|(_, text)| text.as_str())
     }
 
     /// Whether a parameter is `true`, in any case: Python's client writes `True`.
@@ -66,7 +92,7 @@ impl Call {
         if self.flag(name) { Deleted::Included } else { Deleted::Excluded }
     }
 
-    /// The part of a list that `offset` and `limit` name. A negative limit is none.
+    /// The part of a list that `offset` and `limit` name. A limit below 1 is none.
     pub(super) fn page<T>(&self, all: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
         all.skip(self.offset()).take(self.limit())
     }
@@ -76,7 +102,7 @@ impl Call {
     }
 
     pub(super) fn limit(&self) -> usize {
-        self.text("limit").parse().unwrap_or(usize::MAX)
+        self.text("limit").parse().ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX)
     }
 
     pub(super) fn body<T: DeserializeOwned>(&self) -> Answered<T> {
@@ -86,17 +112,64 @@ impl Call {
         })
     }
 
-    /// The schema in the body. Clients send 0 or -1 for an id or a version that they do not choose.
+    /// The schema in the body. Clients send 0 or -1 for an id that they do not choose.
     pub(super) fn registration(&self, subject: &str) -> Answered<Registration> {
         let mut json: SchemaJson = self.body()?;
+        if self.body::<TagChanges>()?.are_asked_for() {
+            return Err(Code::BadSchema
+                .because("this registry does not change tags: write them into the schema")
+                .into());
+        }
         let imported = json.id.filter(|id| *id > 0).map(|id| Imported {
             id,
             version: json.version.and_then(|version| version.try_into().ok()).filter(|version| *version > 0),
             guid: json.guid.as_deref().and_then(parse_guid),
             needs_mode: true,
         });
-        let definition = json.take_definition()?;
-        Ok(Registration { subject: subject.to_owned(), definition, normalizes: self.flag("normalize"), imported })
+        let version = match json.version {
+            Some(number @ 1..) if imported.is_none() => WantedVersion::Number(number.try_into().unwrap_or(u32::MAX)),
+            Some(-1) if imported.is_none() => WantedVersion::Latest,
+            Some(..-1) => return Err(Code::BadVersion.because("a version is a number from 1, or -1").into()),
+            _ => WantedVersion::Any,
+        };
+        json.schema.get_or_insert_default();
+        let mut definition = json.take_definition()?;
+        // An empty object ends the metadata or the rules, which a missing one would inherit.
+        for (text, sent) in [(&mut definition.metadata, &json.metadata), (&mut definition.rule_set, &json.rule_set)] {
+            if sent.as_object().is_some_and(serde_json::Map::is_empty) {
+                *text = sent.to_string();
+            }
+        }
+        for reference in &mut definition.references {
+            reference.target.subject = without_default_context(&reference.target.subject).to_owned();
+        }
+        Ok(Registration {
+            subject: subject.to_owned(),
+            definition,
+            normalizes: self.flag("normalize"),
+            imported,
+            version,
+            library: self.library,
+        })
+    }
+
+    /// The schema in the body of a call that stores nothing.
+    pub(super) fn question(&self, subject: &str) -> Answered<Registration> {
+        Ok(Registration { imported: None, version: WantedVersion::Any, ..self.registration(subject)? })
+    }
+
+    /// The form in which the client needs a schema. `None` if the stored text serves.
+    pub(super) fn format_for(&self, stored: &Stored) -> Option<TextFormat> {
+        match (stored.definition.schema_type, self.text("format")) {
+            (SchemaType::Protobuf, "serialized") => Some(TextFormat::Serialized),
+            (SchemaType::Protobuf, _)
+                if self.library == ClientLibrary::Go && stored.definition.text.contains("map_entry") =>
+            {
+                Some(TextFormat::Stored)
+            }
+            (SchemaType::Avro, "resolved") => Some(TextFormat::Resolved),
+            _ => None,
+        }
     }
 
     /// Runs one job for the client in the compute pool.
@@ -118,13 +191,26 @@ impl Call {
         stored: &Arc<Stored>,
         mut json: SchemaJson,
     ) -> Answered<SchemaJson> {
-        if stored.definition.schema_type == SchemaType::Protobuf && self.text("format") == "serialized" {
+        if stored.definition.schema_type == SchemaType::Protobuf && self.text("format") == "ignore_extensions" {
+            return Err(Code::BadSchema.because("this registry does not have the format `ignore_extensions`").into());
+        }
+        if let Some(format) = self.format_for(stored) {
+            let library = self.library;
             let view = view.clone();
             let stored = Arc::clone(stored);
-            json.schema =
-                self.compute(move || Ok(Schema::compile(&view.bundle(&stored.definition)?)?.serialized())).await?;
+            json.schema = Some(self.compute(move || view.text_for(&stored, format, library)).await?);
         }
         Ok(json)
+    }
+}
+
+/// Older releases of Confluent's clients name only the library that makes their requests.
+fn library_of(head: &Parts) -> ClientLibrary {
+    let named = head.headers.get("confluent-client-version").or(head.headers.get("user-agent"));
+    match named.and_then(|value| value.to_str().ok()?.split('/').next()) {
+        Some("go" | "Go-http-client") => ClientLibrary::Go,
+        Some("javascript" | "axios") => ClientLibrary::Node,
+        _ => ClientLibrary::Other,
     }
 }
 

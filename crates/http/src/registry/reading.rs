@@ -1,14 +1,15 @@
 //! The calls that change nothing.
 
+use axum::http::StatusCode;
 use liftbridge_auth::Action;
 use liftbridge_gate::Need;
-use liftbridge_schemas::confluent::parse_guid;
-use liftbridge_schemas::{Code, Deleted, Entry, Registration, RegistryError, View};
+use liftbridge_schemas::confluent::{parse_guid, without_default_context};
+use liftbridge_schemas::{Code, Deleted, Entry, RegistryError, View};
 use liftbridge_types::SchemaName;
 use serde_json::{Value, json};
 
 use super::call::{Call, json_of_schema, json_of_version, version_named};
-use super::{Answer, Answered, no_such_call};
+use super::{Answer, Answered, Failure, no_such_call};
 
 /// The most bytes of schemas in one list.
 const LISTED_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -19,6 +20,11 @@ pub(super) fn cluster_id(call: &Call) -> Answered<Value> {
     call.caller.ask(Need::on_cluster(Action::FetchMetadata)).map_err(RegistryError::from)?;
     let id = call.broker.cluster_id();
     Ok(json!({ "scope": { "path": [], "clusters": { "kafka-cluster": id, "schema-registry-cluster": id } }, "id": id }))
+}
+
+pub(super) fn server_version(call: &Call) -> Answered<Value> {
+    call.caller.ask(Need::on_cluster(Action::FetchMetadata)).map_err(RegistryError::from)?;
+    Ok(json!({ "version": env!("CARGO_PKG_VERSION"), "commitId": "unknown" }))
 }
 
 /// The versions that the parameters of a list allow. Walking them takes long in a large registry.
@@ -65,8 +71,11 @@ impl Listing {
 
 pub(super) async fn subjects(call: &Call) -> Answered {
     let listing = Listing::of(call).await?;
-    let list =
-        move || Ok(Value::from_iter(listing.page(listing.latest_versions()).map(|it| it.at.subject)).to_string());
+    let list = move || {
+        let mut all = listing.latest_versions();
+        all.retain(|it| listing.with_present || listing.view.version(&it.at.subject, None, Deleted::Excluded).is_err());
+        Ok(Value::from_iter(listing.page(all).map(|it| it.at.subject)).to_string())
+    };
     call.compute(list).await.map(Answer::Text)
 }
 
@@ -102,8 +111,18 @@ pub(super) async fn by_id(call: &Call, kind: &str, id: &str, part: Option<&str>)
     let uses = || view.uses(stored.id, call.deleted_by("deleted")).map(|it| it.at);
     Ok(match part {
         None | Some("schema") => {
-            let json = call.formatted(&view, &stored, json_of_schema(&stored)).await?;
+            let subject = without_default_context(call.text("subject"));
+            let version = view
+                .uses(stored.id, Deleted::Included)
+                .take_while(|it| *it.at.subject <= *subject)
+                .filter(|it| it.at.subject == subject)
+                .last();
+            let json = version.as_ref().map_or_else(|| json_of_schema(&stored), json_of_version);
+            let json = call.formatted(&view, &stored, json).await?;
             if part.is_none() { Answer::Json(json!(json)) } else { Answer::Text(json.schema.unwrap_or_default()) }
+        }
+        Some("ids") if let SchemaName::Guid(guid) = name => {
+            Answer::Json(view.ids_of(guid).map(|id| json!({ "context": ".", "id": id })).collect())
         }
         Some("subjects") => {
             let mut subjects = Vec::from_iter(uses().map(|at| at.subject));
@@ -120,17 +139,24 @@ pub(super) async fn by_id(call: &Call, kind: &str, id: &str, part: Option<&str>)
 pub(super) async fn versions(call: &Call, subject: &str) -> Answered<Value> {
     let only_deleted = call.flag("deletedOnly");
     let deleted = if only_deleted { Deleted::Included } else { call.deleted_by("deleted") };
-    let all = call.view(Some(subject)).await?.versions(subject, deleted)?;
+    let view = call.view(Some(subject)).await?;
+    let all = view.versions(subject, deleted)?;
+    if call.flag("deletedAsNegative") {
+        let signed = |entry: Entry| i64::from(entry.at.version) * if entry.is_deleted { -1 } else { 1 };
+        return Ok(call.page(view.versions(subject, Deleted::Included)?.into_iter().map(signed)).collect());
+    }
     Ok(call.page(all.iter().filter(|it| it.is_deleted || !only_deleted).map(|it| it.at.version)).collect())
 }
 
 pub(super) async fn version(call: &Call, subject: &str, version: &str, part: Option<&str>) -> Answered {
     let version = version_named(version)?;
     let view = call.view(Some(subject)).await?;
-    let entry = view.version(subject, version, call.deleted_by("deleted"))?;
+    let deleted = call.deleted_by("deleted");
     if part == Some("referencedby") {
-        return Ok(Answer::Json(call.page(view.referenced_by(&entry).into_iter()).collect()));
+        let entry = view.version(subject, version, if version.is_some() { Deleted::Included } else { deleted })?;
+        return Ok(Answer::Json(call.page(view.referenced_by(&entry, deleted).into_iter()).collect()));
     }
+    let entry = view.version(subject, version, deleted)?;
     let json = call.formatted(&view, &entry.schema, json_of_version(&entry)).await?;
     match part {
         None => Ok(Answer::Json(json!(json))),
@@ -139,9 +165,22 @@ pub(super) async fn version(call: &Call, subject: &str, version: &str, part: Opt
     }
 }
 
+pub(super) async fn by_metadata(call: &Call, subject: &str) -> Answered<Value> {
+    let view = call.view(Some(subject)).await?;
+    if call.texts("key").count() != call.texts("value").count() {
+        return Err(Failure::plain(StatusCode::BAD_REQUEST, "each `key` needs a `value`"));
+    }
+    let properties = Vec::from_iter(call.texts("key").map(str::to_owned).zip(call.texts("value").map(str::to_owned)));
+    let searched = view.clone();
+    let subject = subject.to_owned();
+    let deleted = call.deleted_by("deleted");
+    let entry = call.compute(move || searched.latest_with(&subject, &properties, deleted)).await?;
+    Ok(json!(call.formatted(&view, &entry.schema, json_of_version(&entry)).await?))
+}
+
 pub(super) async fn look_up(call: &Call, subject: &str) -> Answered<Value> {
     let view = call.view(Some(subject)).await?;
-    let asked = Registration { imported: None, ..call.registration(subject)? };
+    let asked = call.question(subject)?;
     let searched = view.clone();
     let deleted = call.deleted_by("deleted");
     let entry = call.compute(move || searched.look_up(&asked, deleted)).await?;
@@ -149,15 +188,19 @@ pub(super) async fn look_up(call: &Call, subject: &str) -> Answered<Value> {
 }
 
 pub(super) async fn compatibility(call: &Call, subject: &str, version: Option<&str>) -> Answered<Value> {
-    let asked = Registration { imported: None, ..call.registration(subject)? };
+    let asked = call.question(subject)?;
     let only = match version.map(version_named).transpose()? {
         None => None,
         Some(version) => match call.view(Some(subject)).await?.version(subject, version, Deleted::Excluded) {
             // The first version of a subject is compatible. Build tools ask about it before they register it.
             Err(RegistryError { code: Code::NoSubject, .. }) if version.is_none() => None,
+            Err(RegistryError { code: Code::NoSubject, text }) => return Err(Code::NoVersion.because(text).into()),
             found => Some(found?),
         },
     };
-    let conflicts = call.caller.conflicts(&call.broker, asked, only).await?;
+    let conflicts = match call.caller.conflicts(&call.broker, asked, only).await {
+        Err(RegistryError { code: Code::BadSchema, text }) if call.flag("verbose") => vec![text],
+        conflicts => conflicts?,
+    };
     Ok(json!({ "is_compatible": conflicts.is_empty(), "messages": conflicts }))
 }

@@ -1,7 +1,7 @@
 //! The calls that change the registry, and the questions about its settings.
 
 use liftbridge_schemas::confluent::ConfigJson;
-use liftbridge_schemas::{Change, Mode, Outcome};
+use liftbridge_schemas::{Change, Code, Deleted, Mode, Outcome, RegistryError};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -16,7 +16,7 @@ struct ModeJson {
 pub(super) async fn register(call: &Call, subject: &str) -> Answered<Value> {
     let entry = call.caller.register(&call.broker, call.registration(subject)?).await?;
     let mut json = json_of_version(&entry);
-    if !call.text("format").is_empty() {
+    if call.format_for(&entry.schema).is_some() {
         json = call.formatted(&call.view(None).await?, &entry.schema, json).await?;
     }
     Ok(json!(json))
@@ -26,7 +26,10 @@ pub(super) async fn delete(call: &Call, subject: &str, named: Option<&str>) -> A
     let is_permanent = call.flag("permanent");
     let version = match named.map(version_named).transpose()? {
         Some(None) => {
-            Some(call.view(Some(subject)).await?.version(subject, None, call.deleted_by("permanent"))?.at.version)
+            let view = call.view(Some(subject)).await?;
+            view.version(subject, None, Deleted::Included)?;
+            let latest = view.version(subject, None, call.deleted_by("permanent"));
+            Some(latest.map_err(|_| Code::NoVersion.because("all versions of the subject are deleted"))?.at.version)
         }
         version => version.flatten(),
     };
@@ -38,34 +41,52 @@ pub(super) async fn delete(call: &Call, subject: &str, named: Option<&str>) -> A
 }
 
 pub(super) async fn config(call: &Call, method: &str, subject: Option<&str>) -> Answered<Value> {
-    let held = async |with_defaults| -> Answered<ConfigJson> {
-        Ok(ConfigJson::of(call.view(subject).await?.config(subject, with_defaults)?))
+    let subject = subject.filter(|name| !name.is_empty());
+    let configure = |config| {
+        call.caller.change_schemas(&call.broker, Change::Configure { subject: subject.map(str::to_owned), config })
     };
-    let (config, answer) = match method {
-        "GET" => return Ok(json!(held(call.flag("defaultToGlobal")).await?)),
+    let answer = match method {
+        "GET" => ConfigJson::of(call.view(subject).await?.config(subject, call.flag("defaultToGlobal"))?),
         "PUT" => {
             let config = call.body::<ConfigJson>()?.config()?;
-            (Some(config), ConfigJson::of(config).as_change())
+            configure(Some(config.clone())).await?;
+            // The answer has the other settings too, if the client may read them.
+            let stored = call.view(None).await.ok().and_then(|view| view.config(subject, false).ok());
+            ConfigJson::of(stored.unwrap_or(config)).as_change()
         }
-        "DELETE" => (None, held(false).await?),
+        "DELETE" => {
+            let own = call.view(subject).await?.config(subject, false).map_err(nothing_to_delete)?;
+            configure(None).await?;
+            ConfigJson::of(own)
+        }
         _ => return Err(no_such_call()),
     };
-    call.caller.change_schemas(&call.broker, Change::Configure { subject: subject.map(str::to_owned), config }).await?;
     Ok(json!(answer))
 }
 
 pub(super) async fn mode(call: &Call, method: &str, subject: Option<&str>) -> Answered<Value> {
-    let held = async |with_defaults| -> Answered<Mode> { Ok(call.view(subject).await?.mode(subject, with_defaults)?) };
+    let subject = subject.filter(|name| !name.is_empty());
     let (mode, answer) = match method {
-        "GET" => return Ok(json!({ "mode": held(call.flag("defaultToGlobal")).await?.name() })),
+        "GET" => {
+            let mode = call.view(subject).await?.mode(subject, call.flag("defaultToGlobal"))?;
+            return Ok(json!({ "mode": mode.name() }));
+        }
         "PUT" => {
             let mode = Mode::named(&call.body::<ModeJson>()?.mode.unwrap_or_default())?;
             (Some(mode), mode)
         }
-        "DELETE" => (None, held(false).await?),
+        "DELETE" => (None, call.view(subject).await?.mode(subject, false).map_err(nothing_to_delete)?),
         _ => return Err(no_such_call()),
     };
     let change = Change::SetMode { subject: subject.map(str::to_owned), mode, is_forced: call.flag("force") };
     call.caller.change_schemas(&call.broker, change).await?;
     Ok(json!({ "mode": answer.name() }))
+}
+
+/// Confluent's clients expect the code of a missing subject.
+fn nothing_to_delete(error: RegistryError) -> RegistryError {
+    match error.code {
+        Code::NoConfig | Code::NoMode => Code::NoSubject.because(error.text),
+        _ => error,
+    }
 }

@@ -1,7 +1,8 @@
 //! The names and types of the columns.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
+use super::field_names::FieldNames;
 use super::options::{ColumnType, CsvOptions};
 use crate::bad_row::{Fault, shown};
 use crate::json_text::write_text;
@@ -46,7 +47,11 @@ impl Columns {
         if names.is_empty() {
             return Err(Fault::new("the header has no names"));
         }
+        let fields = FieldNames::new(&options.field_names);
+        let taken: HashSet<&str> = names.iter().map(String::as_str).collect();
         let column = |(number, name): (usize, &String)| {
+            let is_as_written = written[number] == *name;
+            let name = fields.find(name).filter(|field| is_as_written && !taken.contains(field)).unwrap_or(name);
             let mut prefix = vec![if number == 0 { b'{' } else { b',' }];
             write_text(name.as_bytes(), &mut prefix);
             prefix.push(b':');

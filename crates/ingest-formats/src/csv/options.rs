@@ -14,6 +14,8 @@ pub struct CsvOptions {
     pub header: HeaderRow,
     /// The names of the columns, in place of a header row.
     pub columns: Option<Vec<String>>,
+    /// The fields of a schema for the rows. The header may spell them in another case, and may stand below a title.
+    pub field_names: Vec<String>,
     /// The type of the columns that `types` does not name.
     pub default_type: ColumnType,
     /// The types of columns, by name.

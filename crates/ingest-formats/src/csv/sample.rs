@@ -1,6 +1,5 @@
 //! The first rows of a body. They show the separator, and which row is the header.
 
-use super::columns::called;
 use super::fields::{self, DELIMITERS, Dialect, Split};
 use crate::syntax::Input;
 
@@ -46,19 +45,34 @@ impl<'a> Sample<'a> {
         (regular_rows(best) > regular_rows(dialect.delimiter)).then_some(best)
     }
 
-    /// The position of the first row that has a column `name`. The rows above it must have fewer values than it has
-    /// names. Otherwise they may be data, and `name` may be a value.
-    pub(super) fn header_with(self, name: &str, delimiter: Option<u8>, has_quoting: bool) -> Option<usize> {
-        let (mut rest, mut filled_max) = (self.input, 0);
-        loop {
-            let position = self.input.bytes.len() - rest.bytes.len();
-            let delimiter = delimiter.or_else(|| fields::guess_delimiter(rest, has_quoting, None))?;
-            let row = take_row(&mut rest, Dialect { delimiter, has_quoting })?;
-            if !called(name, &row).is_empty() {
-                return (filled(&row) > filled_max).then_some(position);
+    /// The position of the first row with the most known names. Unless it has only such names, the rows above it must
+    /// be comments or have fewer values. Otherwise they may be data, and the names may be values.
+    pub(super) fn header_with(
+        self,
+        count_known: impl Fn(&[String]) -> usize,
+        delimiter: Option<u8>,
+        has_quoting: bool,
+    ) -> Option<usize> {
+        let mut rest = self.input;
+        let mut position = 0;
+        let mut filled_max = 0;
+        let mut known_max = 0;
+        let mut header = None;
+        while let Some(delimiter) = delimiter.or_else(|| fields::guess_delimiter(rest, has_quoting, None))
+            && let Some(row) = take_row(&mut rest, Dialect { delimiter, has_quoting })
+        {
+            let known = count_known(&row);
+            let has_only_known = known > 1 && known == filled(&row);
+            if known > known_max && (has_only_known || filled(&row) > filled_max) {
+                known_max = known;
+                header = Some(position);
             }
-            filled_max = filled_max.max(filled(&row));
+            if !row.first().is_some_and(|first| first.starts_with("# ")) {
+                filled_max = filled_max.max(filled(&row));
+            }
+            position = self.input.bytes.len() - rest.bytes.len();
         }
+        header
     }
 }
 

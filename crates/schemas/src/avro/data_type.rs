@@ -1,7 +1,7 @@
 //! The data type of an Avro schema.
 
 use super::{Avro, Logical, Shape, Type, TypeId};
-use crate::data_type::{DataType, TypeWalk};
+use crate::data_type::{Branch, DataType, TypeWalk};
 
 impl Avro {
     pub(crate) fn data_type(&self) -> DataType {
@@ -13,6 +13,7 @@ impl Avro {
         walk.enter(id, |walk| match (shape, *logical) {
             (_, Some(Logical::Decimal { precision, scale })) => DataType::Decimal { precision, scale },
             (_, Some(Logical::Time(time))) => time.data_type(),
+            (_, Some(Logical::DecimalWithScale)) => DataType::ANY_DECIMAL,
             (Shape::Null, _) => DataType::Json,
             (Shape::Boolean, _) => DataType::Boolean,
             (Shape::Int, _) => DataType::Int,
@@ -24,16 +25,15 @@ impl Avro {
             (Shape::Array(item), _) => DataType::List(self.data_type_of(*item, walk).into()),
             (Shape::Map(value), _) => DataType::Map(self.data_type_of(*value, walk).into()),
             (Shape::Union(branches), _) => {
-                match Vec::from_iter(
-                    branches.iter().filter(|branch| !matches!(self.types[**branch].shape, Shape::Null)),
-                )[..]
-                {
-                    [only] => self.data_type_of(*only, walk),
-                    _ => DataType::Json,
-                }
+                let all = branches.iter().zip(&self.wrapped[&id]);
+                let filled = all.filter(|(branch, _)| !matches!(self.types[**branch].shape, Shape::Null));
+                DataType::union(filled.map(|(branch, is_wrapped)| Branch {
+                    wrapper: is_wrapped.then(|| walk.name(&self.types[*branch].name).to_owned()),
+                    data_type: self.data_type_of(*branch, walk),
+                }))
             }
             (Shape::Record(record), _) => DataType::record(
-                record.fields.iter().map(|field| (field.name.as_str(), self.data_type_of(field.type_id, walk))),
+                record.fields.iter().map(|field| (walk.name(&field.name), self.data_type_of(field.type_id, walk))),
             ),
         })
     }

@@ -1,5 +1,7 @@
 //! Writes Avro's bytes as JSON, which `encode` turns into the same value again.
 
+use std::collections::BTreeMap;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
@@ -8,7 +10,7 @@ use super::{Avro, Logical, Shape, Type, TypeId};
 use crate::input::Input;
 use crate::limits::JSON_BYTES_MAX;
 use crate::mismatch::Mismatch;
-use crate::numbers::{BigInteger, out_of_range};
+use crate::numbers::{BigInteger, Decimal, out_of_range};
 use crate::row::{separate, write_float, write_json, write_name};
 
 impl Avro {
@@ -50,6 +52,12 @@ impl Avro {
                 })?;
                 json.push(b'}');
             }
+            Shape::Record(_)
+                if *logical == Some(Logical::DecimalWithScale)
+                    && let Some(number) = read_decimal(input) =>
+            {
+                json.extend_from_slice(number.as_bytes());
+            }
             Shape::Record(record) => {
                 json.push(b'{');
                 for field in &record.fields {
@@ -84,8 +92,25 @@ impl Avro {
     }
 }
 
-/// For each branch of a union, whether another branch could take its JSON.
-pub(super) fn wrapped_branches(types: &[Type], branches: &[TypeId]) -> Vec<bool> {
+/// Reads nothing if the decimal is too large for a text.
+fn read_decimal(input: &mut Input<'_>) -> Option<String> {
+    let mut rest = Input(input.0);
+    let scale = int(&mut rest).ok()?;
+    let text = Decimal { scale, unscaled: BigInteger::of_bytes(bytes(&mut rest).ok()?)? }.text()?;
+    *input = rest;
+    Some(text)
+}
+
+/// For each branch of each union, whether another branch could take its JSON.
+pub(super) fn wrapped_branches(types: &[Type]) -> BTreeMap<TypeId, Vec<bool>> {
+    let unions = types.iter().enumerate().filter_map(|(id, own)| match &own.shape {
+        Shape::Union(branches) => Some((id, wrapped_in_union(types, branches))),
+        _ => None,
+    });
+    unions.collect()
+}
+
+fn wrapped_in_union(types: &[Type], branches: &[TypeId]) -> Vec<bool> {
     let all = || branches.iter().map(|id| &types[*id]);
     let is_number = |branch: &Type| {
         branch.logical.is_some() || matches!(branch.shape, Shape::Int | Shape::Long | Shape::Float | Shape::Double)

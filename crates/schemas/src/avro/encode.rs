@@ -5,7 +5,7 @@ use crate::budget::Budget;
 use crate::input::{Items, write_count, write_zigzag};
 use crate::limits::{DEPTH_MAX, JSON_BYTES_MAX};
 use crate::mismatch::Mismatch;
-use crate::numbers::{BigInteger, float, integer, out_of_range, reads_back};
+use crate::numbers::{BigInteger, Decimal, float, integer, out_of_range, reads_back};
 use crate::row::{Cell, Member, QuotedNumbers, RowRules, given_twice};
 
 /// A refusal is cut before it has named so many branches.
@@ -25,6 +25,8 @@ struct Loss {
     dropped_fields: usize,
     rounded_floats: usize,
     rounded_doubles: usize,
+    /// Dates of JSON that are not spelled as in RFC 3339. A string would keep them as they are.
+    respelled_dates: usize,
 }
 
 /// A branch of a union that takes a value only in part.
@@ -53,6 +55,14 @@ impl Source {
 }
 
 impl Avro {
+    pub(crate) fn takes_member(&self, name: &str) -> bool {
+        if let Shape::Record(record) = &self.types[self.root].shape {
+            record.positions.contains_key(name)
+        } else {
+            true
+        }
+    }
+
     pub(crate) fn encode(
         &self,
         row: &Cell<'_>,
@@ -80,6 +90,14 @@ impl Writer<'_> {
         match (&own.shape, cell) {
             (Shape::Union(branches), _) => self.union(branches, cell, source),
             (Shape::Record(record), Cell::Object(members)) => self.record(record, members, source.deeper()),
+            (Shape::Record(_), _)
+                if own.logical == Some(Logical::DecimalWithScale) && source.rules.embedded(cell).is_none() =>
+            {
+                let Decimal { unscaled, scale } = Decimal::parse(&source.rules.digits(cell, QuotedNumbers::Accepted)?)?;
+                write_zigzag(scale.into(), self.bytes);
+                self.counted(&unscaled.to_bytes());
+                Ok(())
+            }
             (Shape::Array(item), Cell::List(cells)) => self.block(cells, |writer, index, cell| {
                 writer.any(*item, cell, source.deeper()).map_err(|mismatch| mismatch.within(index))
             }),
@@ -97,7 +115,16 @@ impl Writer<'_> {
 
     fn scalar(&mut self, own: &Type, cell: &Cell<'_>, source: Source) -> Result<(), Mismatch> {
         let rules = source.rules;
-        let logical = if source.is_default { None } else { own.logical };
+        // Debezium writes counts, so its numbers are never those of a spreadsheet.
+        let is_stored_form = source.is_default || own.is_debeziums && matches!(cell, Cell::Number(_));
+        let logical = if is_stored_form { None } else { own.logical };
+        if source.has_choice
+            && !rules.is_csv
+            && let (Some(Logical::Time(_)), Cell::Text(text)) = (logical, cell)
+        {
+            self.loss.respelled_dates +=
+                usize::from(!matches!(text.as_bytes(), [_, _, _, _, b'-', ..] | [_, _, b':', ..]));
+        }
         match &own.shape {
             Shape::Boolean => self.bytes.push(rules.flag(cell)?.into()),
             Shape::Int => {
@@ -322,7 +349,8 @@ fn parsing_steps(json: &str) -> usize {
 /// An integer. A time may be text, or the stored number.
 fn count_of(cell: &Cell<'_>, logical: Option<Logical>, rules: RowRules) -> Result<i64, Mismatch> {
     match (logical, cell) {
-        (Some(Logical::Time(time)), Cell::Text(text)) => text.trim_ascii().parse().or_else(|_| time.count(text)),
+        (Some(Logical::Time(time)), Cell::Text(text)) => time.count_of_text(text, rules.dates),
+        (Some(Logical::Time(time)), Cell::Number(digits)) => time.count_of_number(digits, rules.dates),
         _ => integer(&rules.digits(cell, QuotedNumbers::Refused)?),
     }
 }

@@ -50,11 +50,7 @@ impl Avro {
                 .map_err(|mismatch| InvalidSchema::new(mismatch.under(format_args!("the reference `{name}`"))))?;
         }
         let root = parser.document(text, &[]).map_err(InvalidSchema::new)?;
-        let unions = parser.types.iter().enumerate().filter_map(|(id, own)| match &own.shape {
-            Shape::Union(branches) => Some((id, wrapped_branches(&parser.types, branches))),
-            _ => None,
-        });
-        let wrapped = unions.collect();
+        let wrapped = wrapped_branches(&parser.types);
         let text = String::from_utf8_lossy(&parser.text).into_owned();
         Ok(Self { types: parser.types, imported_count: parser.imported_count, root, wrapped, text })
     }
@@ -62,11 +58,16 @@ impl Avro {
     /// A text that is the same for the schema's file and for what Java's serializers send. They write the types of
     /// references out. `None` if that exceeds a limit.
     pub(crate) fn written_out(&self, imports: &[Import<'_>], budget: &Budget) -> Option<String> {
-        let mut parser = Parser::new(budget);
-        parser.document(&self.text, imports).ok()?;
-        let mut json: Value = serde_json::from_slice(&parser.text).ok()?;
+        let mut json: Value = serde_json::from_str(&self.resolved(imports, budget).ok()?).ok()?;
         simplify(&mut json, "");
         Some(json.to_string())
+    }
+
+    /// Its text with the types of its references written out.
+    pub(crate) fn resolved(&self, imports: &[Import<'_>], budget: &Budget) -> Result<String, Mismatch> {
+        let mut parser = Parser::new(budget);
+        parser.document(&self.text, imports)?;
+        Ok(String::from_utf8_lossy(&parser.text).into_owned())
     }
 }
 
@@ -105,7 +106,7 @@ impl<'a> Parser<'a> {
     }
 
     fn add(&mut self, shape: Shape, name: &str) -> TypeId {
-        self.types.push(Type { shape, name: name.to_owned(), aliases: Vec::new(), logical: None });
+        self.types.push(Type { shape, name: name.to_owned(), aliases: Vec::new(), logical: None, is_debeziums: false });
         self.types.len() - 1
     }
 
@@ -195,6 +196,12 @@ impl<'a> Parser<'a> {
             _ => (self.named_type(word, object, namespace, scope)?, &["type", "name", "namespace", "doc", "fields"]),
         };
         self.types[id].logical = Logical::of(object, &self.types[id].shape);
+        if self.types[id].logical.is_none()
+            && let Some(name) = object.get("connect.name").and_then(|it| it.as_str()?.strip_prefix("io.debezium."))
+        {
+            self.types[id].logical = Logical::of_debezium(name, &self.types[id].shape, &self.types);
+            self.types[id].is_debeziums = true;
+        }
         self.finish_object(object, written);
         Ok(id)
     }

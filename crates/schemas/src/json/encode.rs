@@ -10,10 +10,15 @@ use crate::budget::Budget;
 use crate::mismatch::Mismatch;
 use crate::numbers::{BigInteger, not_a_number};
 use crate::row::{Cell, Member, QuotedNumbers, RowRules, separate, write_json, write_name};
+use crate::times::{Form, is_doubtful_date};
 
 impl JsonSchema {
     pub(crate) fn has_property(&self, name: &str, budget: &Budget) -> bool {
         !ValueSchemas::of([self.documents.root()], budget).property(name).nodes.is_empty()
+    }
+
+    pub(crate) fn takes_member(&self, name: &str, budget: &Budget) -> bool {
+        !ValueSchemas::of([self.documents.root()], budget).is_closed() || self.has_property(name, budget)
     }
 
     pub(crate) fn encode(
@@ -59,14 +64,33 @@ impl ValueSchemas<'_> {
                 }
                 None => cell.write(json),
             },
+            Cell::Text(text)
+                if rules.is_csv
+                    && let Some(form) = self.time_form() =>
+            {
+                match form.read(text, rules.dates) {
+                    // A text can keep its offset.
+                    Ok(_) if form == Form::Instant && chrono::DateTime::parse_from_rfc3339(text).is_ok() => {
+                        cell.write(json)
+                    }
+                    Ok(time) => write_json(&form.text(time), json),
+                    // `format` is only a note. A text that is no date, or an ISO time without an offset, stays as it is.
+                    Err(_) if !is_doubtful_date(text, rules.dates) => cell.write(json),
+                    Err(mismatch) => return Err(mismatch),
+                }
+            }
             _ => cell.write(json),
         }
         Ok(())
     }
 
+    fn is_closed(&self) -> bool {
+        self.keyword("additionalProperties").is_some_and(|it| *it == false)
+            && self.keyword("patternProperties").is_none()
+    }
+
     fn write_object(&self, members: &[Member<'_>], rules: RowRules, json: &mut Vec<u8>) -> Result<(), Mismatch> {
-        let is_closed = self.keyword("additionalProperties").is_some_and(|it| *it == false)
-            && self.keyword("patternProperties").is_none();
+        let is_closed = self.is_closed();
         json.push(b'{');
         for Member { name, cell } in members {
             let property = self.property(name);

@@ -7,7 +7,8 @@ use serde_json::Value;
 use super::documents::Node;
 use super::types::Types;
 use crate::budget::Budget;
-use crate::data_type::{DataType, TypeWalk};
+use crate::data_type::{Branch, DataType, NamedTypes, TypeWalk};
+use crate::times::Form;
 
 /// What a schema says about one value.
 pub(super) struct ValueSchemas<'a> {
@@ -52,29 +53,47 @@ impl<'a> ValueSchemas<'a> {
         Self::of(Vec::from_iter(self.paid_nodes().filter_map(|node| node.get("items"))), self.budget)
     }
 
+    /// The kind of time that a string is, if all schemas of strings say the same.
+    pub(super) fn time_form(&self) -> Option<Form> {
+        let format = self.keyword("format")?;
+        let mut strings =
+            self.paid_nodes().filter(|node| node.get("type").is_some_and(|it| Types::named(it).meets(Types::STRING)));
+        match format.as_str()? {
+            _ if strings.any(|node| node.value.get("format") != Some(format)) => None,
+            "date" => Some(Form::Date),
+            "date-time" => Some(Form::Instant),
+            _ => None,
+        }
+    }
+
     /// The walk knows an object by its `properties`, because references to it have nodes of their own.
-    pub(super) fn data_type(&self, walk: &mut TypeWalk<usize>) -> DataType {
+    pub(super) fn data_type(&self, named_types: NamedTypes, walk: &mut TypeWalk<usize>) -> DataType {
         let properties = || self.nodes.iter().filter_map(|node| node.get("properties"));
         let Some(first) = properties().chain(self.nodes.iter().copied()).next() else { return DataType::Json };
-        let is = |types: Types| self.types.or(Types::NULL) == types.or(Types::NULL);
+        // Many schemas have `properties` without `type`.
+        let types = if self.types.or(Types::NULL) == Types::ALL { Types::OBJECT } else { self.types };
         walk.enter(first.address(), |walk| {
-            if is(Types::BOOLEAN) {
-                DataType::Boolean
-            } else if is(Types::INTEGER) {
-                DataType::Long
-            } else if is(Types::NUMBER) {
-                DataType::Double
-            } else if is(Types::STRING) {
-                DataType::Text
-            } else if is(Types::ARRAY) {
-                DataType::List(self.item().data_type(walk).into())
-            } else if is(Types::OBJECT) || is(Types::ALL) {
-                // Many schemas have `properties` without `type`.
-                let names = BTreeSet::from_iter(properties().flat_map(Node::members).map(|(name, _)| name));
-                DataType::record(names.into_iter().map(|name| (name, self.property(name).data_type(walk))))
-            } else {
-                DataType::Json
-            }
+            let branches = types.each().filter_map(|(_, one)| match one {
+                Types::BOOLEAN => Some(DataType::Boolean),
+                Types::INTEGER if types.and(Types::NUMBER) == Types::INTEGER => Some(DataType::Long),
+                Types::NUMBER => Some(DataType::Double),
+                Types::STRING => Some(match self.time_form().filter(|_| named_types == NamedTypes::Decoded) {
+                    Some(Form::Date) => DataType::Date,
+                    Some(_) => DataType::Instant,
+                    None => DataType::Text,
+                }),
+                Types::ARRAY => Some(DataType::List(self.item().data_type(named_types, walk).into())),
+                Types::OBJECT => {
+                    let names = BTreeSet::from_iter(properties().flat_map(Node::members).map(|(name, _)| name));
+                    Some(DataType::record(
+                        names
+                            .into_iter()
+                            .map(|name| (walk.name(name), self.property(name).data_type(named_types, walk))),
+                    ))
+                }
+                _ => None,
+            });
+            DataType::union(branches.map(|data_type| Branch { wrapper: None, data_type }))
         })
     }
 }

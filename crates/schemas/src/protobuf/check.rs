@@ -7,6 +7,7 @@ use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::{FileDescriptor, Kind, MessageDescriptor};
 
 use super::Protobuf;
+use super::similar_names::declared;
 use crate::input::{Input, Items};
 use crate::language::RecordType;
 use crate::mismatch::Mismatch;
@@ -83,7 +84,7 @@ impl Layout {
             };
             Field {
                 number: own.number().unsigned_abs().into(),
-                name: own.name().into(),
+                name: declared(own.name()).into(),
                 content,
                 label: own.label(),
                 rank: None,

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor};
 
 use super::Protobuf;
+use super::similar_names::declared;
 use crate::mismatch::Mismatch;
 
 /// With how many of the reader's messages one of the writer's is compared, on average.
@@ -60,7 +61,7 @@ impl Pair {
 
         for written in self.writer.fields() {
             if let Some(read) = self.reader.get_field(written.number()) {
-                compare_types(&read, &written, open).map_err(|mismatch| mismatch.within(written.name()))?;
+                compare_types(&read, &written, open).map_err(|mismatch| mismatch.within(declared(written.name())))?;
             }
         }
         self.check_no_choice_is_lost()?;
@@ -76,7 +77,7 @@ impl Pair {
             let stays = names.contains(oneof.name()) || oneof.fields().any(|field| is_kept(&field));
             if stays && let Some(removed) = oneof.fields().find(|field| !is_kept(field)) {
                 let reason = format!("it is no longer in the oneof `{}`", oneof.name());
-                return Err(Mismatch::new(reason).within(removed.name()));
+                return Err(Mismatch::new(reason).within(declared(removed.name())));
             }
         }
         Ok(())
@@ -95,7 +96,7 @@ impl Pair {
         } else {
             format!("several fields have moved into the oneof `{name}`")
         };
-        Err(Mismatch::new(reason).within(other.name()))
+        Err(Mismatch::new(reason).within(declared(other.name())))
     }
 }
 

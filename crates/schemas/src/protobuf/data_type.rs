@@ -3,7 +3,9 @@
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
 use super::Protobuf;
-use crate::data_type::{DataType, TypeWalk};
+use super::named_types::NamedType;
+use super::similar_names::declared;
+use crate::data_type::{DataType, NamedTypes, TypeWalk};
 use crate::language::RecordType;
 
 /// The types whose JSON is not that of their fields, besides `Timestamp` and the wrappers.
@@ -13,31 +15,39 @@ const UNSIGNED_DIGITS: usize = 20;
 
 impl Protobuf {
     pub(crate) fn data_type(&self, record: RecordType) -> DataType {
-        of_message(&self.layouts[record.0].descriptor, &mut TypeWalk::new())
+        of_message(&self.layouts[record.0].descriptor, self.named_types, &mut TypeWalk::new())
     }
 }
 
 type Walk = TypeWalk<Kind>;
 
-fn of_message(message: &MessageDescriptor, walk: &mut Walk) -> DataType {
+fn of_message(message: &MessageDescriptor, named_types: NamedTypes, walk: &mut Walk) -> DataType {
     let well_known = message.full_name().strip_prefix("google.protobuf.").unwrap_or_default();
     walk.enter(Kind::Message(message.clone()), |walk| match message.get_field_by_name("value") {
         _ if well_known == "Timestamp" => DataType::Instant,
         _ if WITH_OWN_JSON.contains(&well_known) => DataType::Json,
-        Some(wrapped) if well_known.ends_with("Value") => of_field(&wrapped, walk),
+        Some(wrapped) if well_known.ends_with("Value") => of_field(&wrapped, named_types, walk),
         _ => {
             let fields = Vec::from_iter(message.fields());
-            DataType::record(fields.iter().map(|field| (field.name(), of_field(field, walk))))
+            DataType::record(
+                fields.iter().map(|field| (walk.name(declared(field.name())), of_field(field, named_types, walk))),
+            )
         }
     })
 }
 
-fn of_field(field: &FieldDescriptor, walk: &mut Walk) -> DataType {
+fn of_field(field: &FieldDescriptor, named_types: NamedTypes, walk: &mut Walk) -> DataType {
     let one = match field.kind() {
         Kind::Message(entry) if field.is_map() => {
-            return DataType::Map(of_field(&entry.map_entry_value_field(), walk).into());
+            return DataType::Map(of_field(&entry.map_entry_value_field(), named_types, walk).into());
         }
-        Kind::Message(message) => of_message(&message, walk),
+        Kind::Message(message)
+            if named_types == NamedTypes::Decoded
+                && let Some(named) = NamedType::of(&message) =>
+        {
+            walk.enter(field.kind(), |_| named.data_type(field))
+        }
+        Kind::Message(message) => of_message(&message, named_types, walk),
         kind => walk.enter(kind.clone(), |_| of_scalar(&kind)),
     };
     if field.is_list() { DataType::List(one.into()) } else { one }

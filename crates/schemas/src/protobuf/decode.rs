@@ -11,8 +11,11 @@ use prost_reflect::prost_types::Any;
 use prost_reflect::{DynamicMessage, Kind, MapKey, MessageDescriptor, ReflectMessage, Value};
 
 use super::data_type::WITH_OWN_JSON;
+use super::named_types::decimal_text;
+use super::similar_names::declared;
 use super::{Protobuf, decode_cost};
 use crate::budget::Budget;
+use crate::data_type::NamedTypes;
 use crate::input::Input;
 use crate::language::RecordType;
 use crate::limits::{DECODING_STEPS_MAX, DEPTH_MAX, JSON_BYTES_MAX};
@@ -68,7 +71,7 @@ impl Protobuf {
     fn write_fields(&self, message: &DynamicMessage, bounds: Bounds<'_>, json: &mut Vec<u8>) -> Result<(), Mismatch> {
         for field in message.descriptor().fields() {
             if !field.supports_presence() || message.has_field(&field) {
-                write_name(field.name(), json);
+                write_name(declared(field.name()), json);
                 self.write_value(&field.kind(), &message.get_field(&field), bounds, json)?;
             }
         }
@@ -125,6 +128,12 @@ impl Protobuf {
             Value::String(text) => write_json(text, json),
             Value::Bytes(bytes) => write_json(&STANDARD.encode(bytes), json),
             Value::EnumNumber(number) => write_symbol(kind, *number, json),
+            Value::Message(message)
+                if self.named_types == NamedTypes::Decoded
+                    && let Some(digits) = decimal_text(message) =>
+            {
+                json.extend_from_slice(digits.as_bytes());
+            }
             Value::Message(message) => self.write_message(message, bounds, json)?,
             Value::List(items) => {
                 json.push(b'[');

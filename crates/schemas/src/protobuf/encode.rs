@@ -10,6 +10,8 @@ use prost_reflect::prost_types::Any;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, Value};
 
 use super::decode::{ANY, BYTES_MEMBER, TYPE_MEMBER};
+use super::named_types::NamedType;
+use super::similar_names::field_named;
 use super::{Protobuf, decode_cost};
 use crate::budget::Budget;
 use crate::input::Input;
@@ -50,6 +52,10 @@ impl Protobuf {
         self.check(record, &bytes[start..])
     }
 
+    pub(crate) fn takes_member(&self, record: RecordType, name: &str) -> bool {
+        field_named(&self.layouts[record.0].descriptor, name).is_some()
+    }
+
     /// Spells out the default of one field, which changes nothing.
     pub(crate) fn write_a_default(&self, record: RecordType, bytes: &mut Vec<u8>) -> Result<(), Mismatch> {
         let field = self.layouts[record.0]
@@ -71,6 +77,11 @@ impl Protobuf {
 }
 
 fn message(descriptor: &MessageDescriptor, cell: &Cell<'_>, rules: RowRules) -> Result<DynamicMessage, Mismatch> {
+    if !matches!(cell, Cell::Object(_))
+        && let Some(named) = NamedType::of(descriptor)
+    {
+        return named.read(descriptor, cell, rules);
+    }
     if descriptor.package_name() == GOOGLE {
         return well_known_message(descriptor, cell, rules);
     }
@@ -78,7 +89,7 @@ fn message(descriptor: &MessageDescriptor, cell: &Cell<'_>, rules: RowRules) -> 
     let mut message = DynamicMessage::new(descriptor.clone());
     let mut given = BTreeSet::new();
     for Member { name, cell } in members {
-        let Some(field) = descriptor.get_field_by_name(name).or_else(|| descriptor.get_field_by_json_name(name)) else {
+        let Some(field) = field_named(descriptor, name) else {
             rules.extra(name)?;
             continue;
         };

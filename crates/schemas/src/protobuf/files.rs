@@ -12,7 +12,7 @@ use protox::file::{File, FileResolver, GoogleFileResolver};
 use protox::{Compiler, Error};
 
 use super::compile_cost::{CompileCost, parser_steps};
-use super::guard;
+use super::{guard, similar_names};
 use crate::budget::{Budget, Exhausted};
 use crate::bundle::Import;
 use crate::mismatch::InvalidSchema;
@@ -69,7 +69,11 @@ pub(super) fn compile(text: &str, imports: &[Import<'_>], budget: &Budget) -> Re
     })?;
     let encoded = EncodedSet::decode(&*compiler.encode_file_descriptor_set()).ok().and_then(|mut set| set.files.pop());
     let compiled = compiler.descriptor_pool().get_file_by_name(OWN_NAME).zip(encoded);
-    compiled.map(|(file, encoded)| Compiled { file, encoded }).ok_or_else(|| InvalidSchema::new("it is no file"))
+    let (file, mut encoded) = compiled.ok_or_else(|| InvalidSchema::new("it is no file"))?;
+    if similar_names::occur_in(file.file_descriptor_proto()) {
+        encoded = similar_names::restore(&encoded).map_err(InvalidSchema::new)?;
+    }
+    Ok(Compiled { file, encoded })
 }
 
 /// The bytes of a text that is base64. A source file has blanks or semicolons, so it never is.
@@ -169,11 +173,12 @@ fn parse(name: &str, text: Option<&str>) -> Result<File, Error> {
     let Some(text) = text else {
         return File::from_source(name, &built_in(name).ok_or_else(|| Error::file_not_found(name))?);
     };
-    let file = match descriptor_in(text) {
-        Some(mut descriptor) => {
+    let mut encoded = descriptor_in(text);
+    let file = match &mut encoded {
+        Some(descriptor) => {
             // Of two names in the bytes, the last one counts.
-            prost::encoding::string::encode(1, &name.to_owned(), &mut descriptor);
-            File::decode_file_descriptor_proto(&*descriptor).map_err(Error::new)?
+            prost::encoding::string::encode(1, &name.to_owned(), descriptor);
+            File::decode_file_descriptor_proto(&descriptor[..]).map_err(Error::new)?
         }
         None => File::from_source(name, text)?,
     };
@@ -182,6 +187,11 @@ fn parse(name: &str, text: Option<&str>) -> Result<File, Error> {
         return Err(Error::new(InvalidSchema::new("the descriptor ends too early")));
     }
     guard::check_file(file.file_descriptor_proto()).map_err(Error::new)?;
+    if similar_names::occur_in(file.file_descriptor_proto()) {
+        let encoded = encoded.unwrap_or_else(|| without_positions(file).file_descriptor_proto().encode_to_vec());
+        let renamed = similar_names::lengthen(&encoded).map_err(Error::new)?;
+        return File::decode_file_descriptor_proto(&renamed[..]).map_err(Error::new);
+    }
     Ok(file)
 }
 

@@ -1,6 +1,6 @@
 //! Refuses the files for which `prost-reflect` would panic, or overflow the stack. It trusts its descriptors.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{
@@ -34,8 +34,13 @@ pub(super) fn check_file(file: &FileDescriptorProto) -> Result<(), InvalidSchema
 
 /// The library would store the value of one option with the type of the other.
 fn check_extension_numbers(extensions: &[FieldDescriptorProto]) -> Result<(), InvalidSchema> {
-    let mut seen = BTreeSet::new();
-    match extensions.iter().find(|it| !seen.insert((it.extendee().trim_start_matches('.'), it.number()))) {
+    let mut seen = BTreeMap::new();
+    let differs_from_first = |option: &&FieldDescriptorProto| {
+        let own_type = (option.label, option.r#type, option.type_name.clone());
+        let extendee = option.extendee().trim_start_matches('.').to_owned();
+        *seen.entry((extendee, option.number())).or_insert_with(|| own_type.clone()) != own_type
+    };
+    match extensions.iter().filter(|it| it.extendee().ends_with("Options")).find(differs_from_first) {
         Some(second) => {
             Err(InvalidSchema::new(format_args!("`{}` has the number of another extension", second.name())))
         }

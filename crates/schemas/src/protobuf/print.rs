@@ -13,16 +13,24 @@ use prost_reflect::{
 
 use self::options::{assignments, bracketed, quoted};
 use super::compatibility::is_written_out;
+use super::similar_names::{declared, json_name};
 
-/// The order of imports, fields and the values of enums. Messages keep theirs, because values name them by it.
+/// How a file is written. Messages always keep their order, because values name them by it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Order {
+pub(super) enum Style {
     AsWritten,
+    /// Imports, fields and the values of enums are sorted.
     Sorted,
+    /// Maps lose their positions among the nested messages.
+    FieldsFirst,
+    /// Each map is a repeated field, with a nested message for its entries.
+    EntriesWrittenOut,
+    /// An empty message takes the index of each entry, for a client that does not count entries.
+    Placeholders,
 }
 
 struct Printer {
-    order: Order,
+    style: Style,
     syntax: Syntax,
     /// The messages that stand in a field: the entries of maps, and groups. Each is written once.
     inline: BTreeSet<String>,
@@ -31,16 +39,17 @@ struct Printer {
     depth: usize,
 }
 
-pub(super) fn file(file: &FileDescriptor, order: Order) -> String {
+pub(super) fn file(file: &FileDescriptor, style: Style) -> String {
     let pool = file.parent_pool();
     let own = file.file_descriptor_proto();
     let fields = pool.all_messages().flat_map(|message| Vec::from_iter(message.fields()));
-    let inline = fields.filter(|it| it.is_map() || it.is_group()).map(|it| it.kind());
+    let inline =
+        fields.filter(|it| it.is_map() && style != Style::EntriesWrittenOut || it.is_group()).map(|it| it.kind());
     let inline = inline.chain(pool.all_extensions().filter(ExtensionDescriptor::is_group).map(|it| it.kind()));
     let inline = inline.filter_map(|kind| Some(kind.as_message()?.full_name().to_owned())).collect();
 
     let mut printer = Printer {
-        order,
+        style,
         syntax: file.syntax(),
         inline,
         written_groups: BTreeSet::new(),
@@ -82,7 +91,7 @@ impl Printer {
 
     fn ordered<T, K: Ord>(&self, all: impl Iterator<Item = T>, key: impl FnMut(&T) -> K) -> Vec<T> {
         let mut all = Vec::from_iter(all);
-        if self.order == Order::Sorted {
+        if self.style == Style::Sorted {
             all.sort_by_cached_key(key);
         }
         all
@@ -95,6 +104,8 @@ impl Printer {
     fn declared(&mut self, message: &MessageDescriptor) {
         if !self.inline.contains(message.full_name()) {
             self.block(&format!("message {}", message.name()), |printer| printer.body(message));
+        } else if self.style == Style::Placeholders && message.is_map_entry() {
+            self.line(&format!("message {}Placeholder {{}}", message.name()));
         }
     }
 
@@ -105,7 +116,7 @@ impl Printer {
         let fields = message.descriptor_proto().field.iter().filter_map(|it| message.get_field_by_name(it.name()));
         for field in self.ordered(fields, FieldDescriptor::number) {
             // A map or a group makes a nested message, which has to keep its position among the other ones.
-            if self.order == Order::AsWritten && (field.is_map() || field.is_group()) {
+            if !matches!(self.style, Style::Sorted | Style::FieldsFirst) && (field.is_map() || field.is_group()) {
                 let before = nested.iter().position(|it| field.kind().as_message() == Some(it));
                 nested.drain(..before.unwrap_or(0)).for_each(|it| self.declared(&it));
             }
@@ -124,7 +135,7 @@ impl Printer {
 
         for (position, inner) in nested.iter().enumerate() {
             // Sorted fields no longer show which maps and groups stand before it.
-            if self.order == Order::Sorted && !self.inline.contains(inner.full_name()) {
+            if self.style == Style::Sorted && !self.inline.contains(inner.full_name()) {
                 self.line(&format!("// {position}"));
             }
             self.declared(inner);
@@ -154,7 +165,7 @@ impl Printer {
     }
 
     fn own_field(&mut self, label: &str, field: &FieldDescriptor) {
-        let renamed = Some(field.json_name()).filter(|name| *name != json_name(field.name()));
+        let renamed = Some(field.json_name()).filter(|name| *name != json_name(declared(field.name())));
         let mut options = Vec::from_iter(renamed.map(|name| format!("json_name = {}", quoted(name.as_bytes()))));
         options.extend(assignments(&field.options()));
         self.field(label, field.field_descriptor_proto(), &field.kind(), options);
@@ -174,11 +185,11 @@ impl Printer {
             Kind::Bytes => format!("default = \"{default}\""),
             _ => format!("default = {default}"),
         }));
-        let name = field.name();
+        let name = declared(field.name());
         let end = format!("= {}{}", field.number(), bracketed(&options));
         let is_group = field.r#type() == Type::Group && self.depth <= crate::limits::DEPTH_MAX;
         match kind {
-            Kind::Message(entry) if entry.is_map_entry() => {
+            Kind::Message(entry) if entry.is_map_entry() && self.style != Style::EntriesWrittenOut => {
                 let [key, value] =
                     [1, 2].map(|number| entry.get_field(number).map_or_else(String::new, |it| type_name(&it.kind())));
                 self.line(&format!("map<{key}, {value}> {name} {end};"));
@@ -227,11 +238,4 @@ pub(super) fn type_name(kind: &Kind) -> String {
         Kind::Enum(symbols) => format!(".{}", symbols.full_name()),
         scalar => format!("{scalar:?}").to_lowercase(),
     }
-}
-
-/// The name that a field has in JSON unless it has the option `json_name`.
-fn json_name(name: &str) -> String {
-    let capitalized = |word: &str| word.get(..1).map_or_else(String::new, |it| it.to_ascii_uppercase() + &word[1..]);
-    let mut words = name.split('_');
-    words.next().map(str::to_owned).into_iter().chain(words.map(capitalized)).collect()
 }

@@ -75,7 +75,7 @@ impl Registry {
         if is_permanent {
             contents.extend(self.left_without_use(&now));
         }
-        if is_permanent && version.is_none() && selected.is_empty() {
+        if is_permanent && self.entries(subject, Deleted::Included).count() == now.len() {
             let own = Some(subject.to_owned());
             if self.configs.contains_key(&own) {
                 contents.push(RecordContent::Config(own.clone(), None));

@@ -65,7 +65,7 @@ refusals! {
     BadSchema = 42201, Invalid.because("invalid-schema");
     /// The number of the version is invalid.
     BadVersion = 42202, Invalid.because("invalid-version");
-    /// There is no such level or policy.
+    /// There is no such level, policy or setting.
     BadLevel = 42203, Invalid.because("invalid-compatibility");
     /// There is no such mode.
     BadMode = 42204, Invalid.because("invalid-mode");

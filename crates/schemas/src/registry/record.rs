@@ -56,7 +56,9 @@ impl RecordContent {
                 format!("version/{}/{}", at.version, at.subject),
                 version.map(|version| json!({ "id": version.id, "deleted": version.is_deleted })),
             ),
-            Self::Config(subject, config) => (key("config", subject), config.map(|it| json!(ConfigJson::of(it)))),
+            Self::Config(subject, config) => {
+                (key("config", subject), config.clone().map(|it| json!(ConfigJson::of(it))))
+            }
             Self::Mode(subject, mode) => (key("mode", subject), mode.map(|it| json!(it.name()))),
             Self::LastId(id) => ("last".to_owned(), Some(json!(id))),
         };

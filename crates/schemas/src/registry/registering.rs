@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use liftbridge_types::{SchemaDefinition, SubjectVersion};
-use md5::{Digest, Md5};
 
+use super::candidate::Candidate;
 use super::{
     Code, Decision, Deleted, Entry, Hash, Mode, Outcome, RecordContent, Registry, RegistryError, Stored, Version,
     ids_in,
 };
 use crate::budget::Budget;
-use crate::bundle::{Bundle, check_size};
 use crate::comparison::Policy;
-use crate::confluent::SchemaJson;
-use crate::hashes::{TextHashes, hash};
-use crate::limits::{NEW_SCHEMA_STEPS_MAX, STORED_SCHEMA_STEPS_MAX, VERSIONS_STEPS_MAX};
+use crate::limits::VERSIONS_STEPS_MAX;
+use crate::message_indexes::have_same_indexes;
+use crate::protobuf::ClientLibrary;
+use crate::protobuf::outline::{is_foreign, was_reordered};
 use crate::schema::Schema;
 
 /// The most conflicts that an answer names.
@@ -35,6 +35,35 @@ pub struct Registration {
     pub normalizes: bool,
     /// What it has in the registry that it comes from.
     pub imported: Option<Imported>,
+    /// Which version it has to be, unless it is imported.
+    pub version: WantedVersion,
+    /// What has sent it.
+    pub library: ClientLibrary,
+}
+
+impl Registration {
+    /// A request without any options.
+    pub fn new(subject: impl Into<String>, definition: SchemaDefinition) -> Self {
+        Self {
+            subject: subject.into(),
+            definition,
+            normalizes: false,
+            imported: None,
+            version: WantedVersion::Any,
+            library: ClientLibrary::Other,
+        }
+    }
+}
+
+/// Which version of its subject a schema has to be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WantedVersion {
+    /// Any.
+    Any,
+    /// The latest one, even if an earlier one has the same schema.
+    Latest,
+    /// This one. Of two writers who both want the next number, one is refused.
+    Number(u32),
 }
 
 /// The numbers of an imported version. It is not compared with others.
@@ -50,84 +79,24 @@ pub struct Imported {
     pub needs_mode: bool,
 }
 
-/// A schema that is valid.
-pub(super) struct Candidate {
-    /// Without an id.
-    pub(super) stored: Stored,
-    pub(super) schema: Schema,
-    pub(super) hashes: TextHashes,
-}
-
 impl Registry {
-    /// A definition with its references, also with deleted ones.
-    pub(super) fn bundle(&self, definition: SchemaDefinition) -> Result<Bundle, RegistryError> {
-        let mut bundle = Bundle::new(definition);
-        while let Some(target) = bundle.missing() {
-            let found = self.entry(&target).map(|entry| entry.schema.definition.clone());
-            bundle.add(target, found)?;
-        }
-        Ok(bundle)
-    }
-
-    /// Compiles and hashes a schema in the form in which it would be stored. A reference to the latest version gets
-    /// that version's number.
-    pub(super) fn candidate(&self, asked: &Registration) -> Result<Candidate, RegistryError> {
-        let mut definition = asked.definition.clone();
-        for target in definition.references.iter_mut().map(|it| &mut it.target).filter(|it| it.version == 0) {
-            target.version =
-                self.entries(&target.subject, Deleted::Excluded).next_back().map_or(0, |latest| latest.at.version);
-        }
-
-        // Serializers send their schema again at each start, also if it is older than the limit for new ones.
-        let is_stored = self.entries(&asked.subject, Deleted::Included).any(|it| it.schema.definition == definition);
-        let steps_max = if is_stored { STORED_SCHEMA_STEPS_MAX } else { NEW_SCHEMA_STEPS_MAX };
-        let compile = |definition: &SchemaDefinition| {
-            Ok::<_, RegistryError>(Schema::compile_within(&self.bundle(definition.clone())?, steps_max)?)
-        };
-        let mut schema = compile(&definition)?;
-        let mut forms = schema.forms(&definition.text);
-        if forms.stored != definition.text {
-            // Each server compiles the stored text, so that one has to be valid.
-            definition.text = forms.stored;
-            drop(schema);
-            schema = compile(&definition)?;
-            forms = schema.forms(&definition.text);
-        }
-
-        // Clients carry out the rules of the latest version. A serializer that adds a version must not end them.
-        if asked.imported.is_none()
-            && let Some(latest) = self.entries(&asked.subject, Deleted::Excluded).next_back()
-        {
-            inherit(&mut definition.metadata, &latest.schema.definition.metadata);
-            inherit(&mut definition.rule_set, &latest.schema.definition.rule_set);
-        }
-        // Metadata and rules are hashed in the form in which they are read back from a record.
-        let definition = SchemaJson::of(&definition).take_definition()?;
-        check_size(&definition)?;
-        let guid = u128::from_be_bytes(Md5::digest(hashed_text(&definition, &definition.text)).into());
-        let hashes = TextHashes::of(&schema, &forms, &self.bundle(definition.clone())?);
-        let [same, normal] = [forms.canonical, forms.normalized].map(|form| hash(&hashed_text(&definition, &form)));
-        Ok(Candidate {
-            stored: Stored { id: 0, guid, definition, same, normal, text_hashes: Default::default() },
-            schema,
-            hashes,
-        })
-    }
-
     /// Why a schema breaks the subject's level. `only` is the one version to compare it with.
     pub(super) fn conflicts(
         &self,
         subject: &str,
-        new: &Schema,
+        candidate: &Candidate,
         only: Option<Entry>,
     ) -> Result<Vec<String>, RegistryError> {
         let config = self.config_of(Some(subject));
         let level = config.level.unwrap_or_default();
         let policy = if config.is_lenient == Some(true) { Policy::Lenient } else { Policy::Strict };
         let count = if level.is_transitive { usize::MAX } else { usize::from(level.backward || level.forward) };
+        let new = &candidate.schema;
+        let group = config.contract.group_of(&candidate.stored.definition);
+        let is_in_group = |entry: &Entry| config.contract.group_of(&entry.schema.definition) == group;
         let earlier = match only {
-            Some(entry) => vec![entry],
-            None => self.entries(subject, Deleted::Excluded).rev().take(count).collect(),
+            Some(entry) => Vec::from_iter(Some(entry).filter(is_in_group)),
+            None => self.entries(subject, Deleted::Excluded).rev().filter(is_in_group).take(count).collect(),
         };
 
         let own = self.next_version(subject);
@@ -166,13 +135,25 @@ impl Registry {
 
     /// Decides on the records for a new version. The schema gets a record only if the registry lacks it under that id.
     pub(super) fn register(&self, asked: &Registration) -> Result<Decision, RegistryError> {
-        let candidate = self.candidate(asked)?;
+        self.add_version(asked, self.candidate(asked)?).or_else(|refusal| {
+            // A producer keeps its ambiguous id if it cannot get a better one. Otherwise an upgrade would stop it.
+            let may_keep = asked.imported.is_none()
+                && matches!(refusal.code, Code::ReadOnly | Code::Importing | Code::Incompatible | Code::BadSchema);
+            let present = may_keep.then(|| self.ambiguous_version_with(asked, Deleted::Excluded)).flatten();
+            Ok(Decision::of([], Outcome::Registered(present.ok_or(refusal)?)))
+        })
+    }
+
+    pub(super) fn add_version(&self, asked: &Registration, candidate: Candidate) -> Result<Decision, RegistryError> {
         let subject = asked.subject.as_str();
 
         // A repeated request gets the same answer and writes nothing, also in a read-only registry.
         let present = match asked.imported {
             Some(Imported { version: Some(version), .. }) => self.entry(&SubjectVersion::new(subject, version)),
-            _ => self.version_with(asked, &candidate, Deleted::Excluded),
+            // A file whose author has moved its nested messages up gets a version, from which Go learns their order.
+            _ => self
+                .version_with(asked, &candidate, Deleted::Excluded)
+                .filter(|entry| asked.normalizes || has_own_order(&entry.schema) || !has_own_order(&candidate.stored)),
         };
         let is_wanted = |entry: &Entry| {
             asked.imported.is_none_or(|own| (own.id, candidate.stored.same) == (entry.schema.id, entry.schema.same))
@@ -190,7 +171,7 @@ impl Registry {
                 return Err(Code::NotImporting.because("a version can bring its id only in the mode IMPORT"));
             }
             Some(imported) => self.check_imported(subject, imported, &candidate.stored)?,
-            None => self.check_new(subject, &candidate)?,
+            None => self.check_new(asked, &candidate)?,
         };
 
         let version = asked.imported.and_then(|imported| imported.version);
@@ -212,19 +193,35 @@ impl Registry {
     }
 
     /// Checks the references and the compatibility of a new version, and returns its id.
-    fn check_new(&self, subject: &str, Candidate { stored, schema, .. }: &Candidate) -> Result<i32, RegistryError> {
-        schema.check_as_new()?;
+    fn check_new(&self, asked: &Registration, candidate: &Candidate) -> Result<i32, RegistryError> {
+        let stored = &candidate.stored;
+        candidate.schema.check_as_new()?;
         let mut targets = stored.definition.references.iter().filter_map(|it| self.entry(&it.target));
         if let Some(Entry { at, .. }) = targets.find(|it| it.is_deleted) {
             return Err(Code::BadSchema.because(format_args!("the reference {at} is deleted")));
         }
-        let conflicts = self.conflicts(subject, schema, None)?;
+        let conflicts = self.conflicts(&asked.subject, candidate, None)?;
         if !conflicts.is_empty() {
             return Err(Code::Incompatible.because(conflicts.join("; ")));
         }
 
+        let next = self.next_version(&asked.subject);
+        if let WantedVersion::Number(wanted) = asked.version
+            && wanted != next
+        {
+            return Err(
+                Code::BadSchema.because(format_args!("the next version of the subject is {next}, not {wanted}"))
+            );
+        }
         // One schema has one id in all subjects.
-        let id = ids_in(&self.by_hash, stored.same).next().or(self.last_id.checked_add(1));
+        let is_same = |id: &i32| {
+            self.schemas.get(id).is_some_and(|it| {
+                have_same_indexes(&it.definition, &stored.definition)
+                    && has_own_order(it) == has_own_order(stored)
+                    && !is_foreign(&it.definition.text)
+            })
+        };
+        let id = ids_in(&self.by_hash, stored.same).find(is_same).or(self.last_id.checked_add(1));
         id.ok_or_else(|| Code::NoIdsLeft.because("all ids are used"))
     }
 
@@ -251,25 +248,11 @@ impl Registry {
     }
 }
 
-fn inherit(json: &mut String, of_latest: &str) {
-    if json.is_empty() {
-        of_latest.clone_into(json);
-    }
+/// `false` for a Protobuf file whose nested messages the registry counts in another order than its author wrote.
+fn has_own_order(stored: &Stored) -> bool {
+    !was_reordered(&stored.definition.text) && !is_foreign(&stored.definition.text)
 }
 
 fn too_many_versions(limit: impl std::fmt::Display) -> RegistryError {
     Code::BadSchema.because(format_args!("it is too complex to compare with all versions in {limit}: delete old ones"))
-}
-
-/// A form of the text with everything else that makes a schema. The order of the references does not count.
-fn hashed_text(definition: &SchemaDefinition, form: &str) -> String {
-    let mut references = Vec::from_iter(
-        definition
-            .references
-            .iter()
-            .map(|reference| (&reference.name, &reference.target.subject, reference.target.version)),
-    );
-    references.sort();
-    serde_json::json!([definition.schema_type.name(), form, references, definition.metadata, definition.rule_set])
-        .to_string()
 }

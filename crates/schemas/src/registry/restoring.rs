@@ -22,7 +22,11 @@ impl Registry {
 
     /// Keeps new schemas from getting ids that another cluster may have given out, and that messages may name.
     pub(super) fn skip_ids(&self) -> Decision {
-        Decision::of([RecordContent::LastId(self.last_id.saturating_add(SKIPPED_IDS))], Outcome::Done)
+        self.reserve_ids(self.last_id.saturating_add(SKIPPED_IDS))
+    }
+
+    pub(super) fn reserve_ids(&self, last: i32) -> Decision {
+        Decision::of((last > self.last_id).then_some(RecordContent::LastId(last)), Outcome::Done)
     }
 
     /// The next part of a restore. It has only what is missing, so a restore that was interrupted can be repeated.
@@ -66,7 +70,7 @@ impl Registry {
     /// The next records for the settings and modes that only `old` has.
     fn missing_settings(&self, old: &Self) -> Decision {
         let configs = old.configs.iter().filter(|(subject, _)| !self.configs.contains_key(subject));
-        let configs = configs.map(|(subject, config)| RecordContent::Config(subject.clone(), Some(*config)));
+        let configs = configs.map(|(subject, config)| RecordContent::Config(subject.clone(), Some(config.clone())));
         let modes = old.modes.iter().filter(|(subject, _)| !self.modes.contains_key(subject));
         let modes = modes.map(|(subject, mode)| RecordContent::Mode(subject.clone(), Some(*mode)));
         Decision::of(configs.chain(modes).take(RECORDS_TARGET), Outcome::Done)

@@ -1,5 +1,6 @@
 //! The level of compatibility and the mode of each subject, and their defaults.
 
+use super::contracts::ContractSettings;
 use super::{Code, Decision, Deleted, Outcome, RecordContent, Registry, RegistryError};
 
 /// Which versions must read each other's data.
@@ -59,6 +60,8 @@ pub enum Mode {
     ReadWrite,
     /// None.
     ReadOnly,
+    /// None. As the default, it also holds for the subjects that have a mode of their own.
+    ReadOnlyOverride,
     /// Versions that bring their ids.
     Import,
 }
@@ -69,9 +72,10 @@ impl Mode {
     /// # Errors
     /// When there is none.
     pub fn named(name: &str) -> Result<Self, RegistryError> {
-        let mode =
-            [Self::ReadWrite, Self::ReadOnly, Self::Import].into_iter().find(|it| it.name().eq_ignore_ascii_case(name));
-        mode.ok_or_else(|| Code::BadMode.because("a mode is READWRITE, READONLY or IMPORT"))
+        let mode = [Self::ReadWrite, Self::ReadOnly, Self::ReadOnlyOverride, Self::Import]
+            .into_iter()
+            .find(|it| it.name().eq_ignore_ascii_case(name));
+        mode.ok_or_else(|| Code::BadMode.because("a mode is READWRITE, READONLY, READONLY_OVERRIDE or IMPORT"))
     }
 
     /// Its name.
@@ -79,13 +83,14 @@ impl Mode {
         match self {
             Self::ReadWrite => "READWRITE",
             Self::ReadOnly => "READONLY",
+            Self::ReadOnlyOverride => "READONLY_OVERRIDE",
             Self::Import => "IMPORT",
         }
     }
 }
 
 /// The settings that decide about a new version. `None` = not set.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Config {
     /// See [`Level`].
     pub level: Option<Level>,
@@ -93,6 +98,8 @@ pub struct Config {
     pub is_lenient: Option<bool>,
     /// Whether each request counts as one with `normalize=true`.
     pub normalizes: Option<bool>,
+    /// The compatibility group, and the metadata and rules for new versions.
+    pub contract: ContractSettings,
 }
 
 impl Config {
@@ -101,6 +108,7 @@ impl Config {
             level: self.level.or(other.level),
             is_lenient: self.is_lenient.or(other.is_lenient),
             normalizes: self.normalizes.or(other.normalizes),
+            contract: self.contract.or(other.contract),
         }
     }
 }
@@ -108,17 +116,21 @@ impl Config {
 impl Registry {
     /// A subject's own settings, filled up with the defaults. The result always has a level.
     pub(super) fn config_of(&self, subject: Option<&str>) -> Config {
-        let own = |subject: Option<&str>| self.configs.get(&subject.map(str::to_owned)).copied().unwrap_or_default();
+        let own = |subject: Option<&str>| self.configs.get(&subject.map(str::to_owned)).cloned().unwrap_or_default();
         own(subject).or(own(None)).or(Config { level: Some(Level::default()), ..Config::default() })
     }
 
     pub(super) fn mode_of(&self, subject: Option<&str>) -> Mode {
-        self.modes.get(&subject.map(str::to_owned)).or(self.modes.get(&None)).copied().unwrap_or_default()
+        match self.modes.get(&None) {
+            Some(Mode::ReadOnlyOverride) => Mode::ReadOnlyOverride,
+            default => self.modes.get(&subject.map(str::to_owned)).or(default).copied().unwrap_or_default(),
+        }
     }
 
     pub(super) fn check_writable(&self, subject: Option<&str>) -> Result<(), RegistryError> {
-        if self.mode_of(subject) == Mode::ReadOnly {
-            return Err(Code::ReadOnly.because("the mode is READONLY: see `liftbridge-admin schemas mode`"));
+        if let mode @ (Mode::ReadOnly | Mode::ReadOnlyOverride) = self.mode_of(subject) {
+            let name = mode.name();
+            return Err(Code::ReadOnly.because(format_args!("the mode is {name}: see `liftbridge-admin schemas mode`")));
         }
         Ok(())
     }
@@ -128,8 +140,9 @@ impl Registry {
         subject: &Option<String>,
         config: Option<Config>,
     ) -> Result<Decision, RegistryError> {
-        let before = self.configs.get(subject).copied();
-        let after = config.map(|config| config.or(before.unwrap_or_default())).filter(|it| *it != Config::default());
+        let before = self.configs.get(subject).cloned();
+        let after =
+            config.map(|config| config.or(before.clone().unwrap_or_default())).filter(|it| *it != Config::default());
         if after == before {
             return Ok(Decision::default());
         }

@@ -52,7 +52,7 @@ impl StrayVersion {
             return Err(malformed());
         }
         let imported = Some(Imported { id, version: Some(version), guid: Some(guid), needs_mode: false });
-        let registration = Registration { subject, definition, normalizes: false, imported };
+        let registration = Registration { imported, ..Registration::new(subject, definition) };
         Ok(Self { registration, id, guid, version, is_deleted: deleted, reference_ids })
     }
 
@@ -110,7 +110,8 @@ impl Registry {
     pub(super) fn add_stray(&self, stray: &StrayVersion) -> Result<Decision, RegistryError> {
         let mut asked = self.with_own_references(stray)?;
         let subject = stray.registration.subject.as_str();
-        let same = self.candidate(&asked)?.stored.same;
+        let candidate = self.candidate_as_sent(&asked)?;
+        let same = candidate.stored.same;
         if let Some(present) = self.version_with_id(subject, stray.id).filter(|it| it.schema.same == same) {
             return Ok(Decision::of([], Outcome::Registered(present)));
         }
@@ -121,7 +122,7 @@ impl Registry {
         let is_guid_taken = ids_in(&self.by_guid, stray.guid).any(|id| self.hash_of(id) != Some(same));
         let guid = if is_guid_taken { None } else { Some(stray.guid) };
         asked.imported = Some(Imported { id: stray.id, version: Some(version), guid, needs_mode: false });
-        let mut decision = self.register(&asked)?;
+        let mut decision = self.add_version(&asked, candidate)?;
 
         if stray.is_deleted {
             let deleted = Version { id: stray.id, is_deleted: true };

@@ -6,8 +6,23 @@ use std::sync::Arc;
 
 use liftbridge_types::{RegisteredSchema, SchemaDefinition, SchemaName, SubjectVersion};
 
-use super::{Code, Config, Deleted, Entry, Mode, Registration, Registry, RegistryError, Stored, check_subject, ids_in};
+use super::{
+    Code, Config, Deleted, Entry, Mode, Registration, Registry, RegistryError, Stored, check_subject, contracts, ids_in,
+};
 use crate::bundle::Bundle;
+use crate::protobuf::ClientLibrary;
+use crate::schema::Schema;
+
+/// The form in which a client wants the text of a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TextFormat {
+    /// As it is stored.
+    Stored,
+    /// Protobuf as a `FileDescriptorProto` in base64.
+    Serialized,
+    /// Avro with the types of its references written out.
+    Resolved,
+}
 
 type MayRead = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
@@ -79,6 +94,7 @@ impl View {
         let found = match name {
             SchemaName::Id(id) => with_id(*id),
             SchemaName::Guid(guid) => ids_in(&self.registry.by_guid, *guid).find_map(with_id),
+            SchemaName::IdInContext { .. } => None,
             _ => Some(self.named_version(name)?.schema),
         };
         found.ok_or_else(|| self.missing(RegistryError::missing(name)))
@@ -118,11 +134,11 @@ impl View {
     }
 
     /// The ids of the schemas that refer to a version, ascending.
-    pub fn referenced_by(&self, entry: &Entry) -> Vec<i32> {
+    pub fn referenced_by(&self, entry: &Entry, deleted: Deleted) -> Vec<i32> {
         let shown = self
             .registry
             .referring_to(&entry.at)
-            .filter(|referrer| !referrer.is_deleted && (self.may_read)(&referrer.at.subject));
+            .filter(|referrer| deleted.shows(referrer.is_deleted) && (self.may_read)(&referrer.at.subject));
         let mut ids = Vec::from_iter(shown.map(|it| it.schema.id));
         ids.dedup();
         ids
@@ -136,7 +152,7 @@ impl View {
         let Some(name) = subject else { return Ok(self.registry.config_of(None)) };
         self.admit(name)?;
         let none = || Code::NoConfig.because(format_args!("`{name}` has no settings of its own"));
-        let own = self.registry.configs.get(&Some(name.to_owned())).copied();
+        let own = self.registry.configs.get(&Some(name.to_owned())).cloned();
         if with_defaults { Ok(self.registry.config_of(subject)) } else { own.ok_or_else(none) }
     }
 
@@ -166,10 +182,18 @@ impl View {
     /// When there is none, or the schema is invalid.
     pub fn look_up(&self, asked: &Registration, deleted: Deleted) -> Result<Entry, RegistryError> {
         self.admit_with_references(asked)?;
+        let candidate = self.registry.candidate(asked)?;
         self.version(&asked.subject, None, deleted)?;
-        let found = self.registry.version_with(asked, &self.registry.candidate(asked)?, deleted);
-        found.ok_or_else(|| {
-            self.missing(Code::NoSchema.because(format_args!("`{}` does not have this schema", asked.subject)))
+        let found = self.registry.version_with(asked, &candidate, deleted);
+        found.or_else(|| self.registry.ambiguous_version_with(asked, deleted)).ok_or_else(|| {
+            let reason = match self.registry.version_with_any_indexes(asked, &candidate) {
+                Some(Entry { at, .. }) => format!(
+                    "{at} gives its nested messages other indexes than this client: declare them before the maps in \
+                     the file, or let the client register its schema"
+                ),
+                None => format!("`{}` does not have this schema", asked.subject),
+            };
+            self.missing(Code::NoSchema.because(reason))
         })
     }
 
@@ -184,7 +208,56 @@ impl View {
             return Ok(Vec::new());
         }
         candidate.schema.check_as_new()?;
-        self.registry.conflicts(&asked.subject, &candidate.schema, only)
+        self.registry.conflicts(&asked.subject, &candidate, only)
+    }
+
+    /// The newest version whose metadata has these pairs of a property and its value. This can take long.
+    ///
+    /// # Errors
+    /// When there is none.
+    pub fn latest_with(
+        &self,
+        subject: &str,
+        properties: &[(String, String)],
+        deleted: Deleted,
+    ) -> Result<Entry, RegistryError> {
+        let mut versions = self.versions(subject, deleted)?.into_iter();
+        let found = versions.rfind(|entry| contracts::has_properties(&entry.schema.definition, properties));
+        found.ok_or_else(|| {
+            self.missing(Code::NoSchema.because(format_args!("no version of `{subject}` has this metadata")))
+        })
+    }
+
+    /// The ids of a guid that the client may read. An import can give one schema several.
+    pub fn ids_of(&self, guid: u128) -> impl Iterator<Item = i32> {
+        ids_in(&self.registry.by_guid, guid).filter(|id| self.uses(*id, Deleted::Included).next().is_some())
+    }
+
+    /// The text of a schema from this view, as a client needs it. This can take long.
+    ///
+    /// # Errors
+    /// When a reference is lost, or the text exceeds a limit.
+    pub fn text_for(
+        &self,
+        stored: &Stored,
+        format: TextFormat,
+        library: ClientLibrary,
+    ) -> Result<String, RegistryError> {
+        let mut definition = stored.definition.clone();
+        let bundle = self.bundle(&definition)?;
+        let schema = Schema::compile(&bundle)?;
+        let adapted = schema.protobuf().and_then(|file| file.text_for_reader(&definition.text, library));
+        let text = match (format, library, adapted) {
+            (TextFormat::Serialized, ClientLibrary::Node, Some(adapted)) => {
+                definition.text = adapted;
+                Schema::compile(&self.bundle(&definition)?)?.serialized()
+            }
+            (TextFormat::Serialized, ..) => schema.serialized(),
+            (_, ClientLibrary::Go, Some(adapted)) => Some(adapted),
+            (TextFormat::Resolved, ..) => schema.resolved(&bundle)?,
+            (TextFormat::Stored, ..) => None,
+        };
+        Ok(text.unwrap_or(definition.text))
     }
 
     /// A schema that the client has got from this view, with its references.

@@ -66,7 +66,7 @@ fn registration(wire: v1::RegisterSchemaRequest) -> Result<Registration, Status>
         })
     };
     let imported = wire.imported.map(imported).transpose()?;
-    Ok(Registration { subject: wire.subject, definition, normalizes: wire.normalizes, imported })
+    Ok(Registration { normalizes: wire.normalizes, imported, ..Registration::new(wire.subject, definition) })
 }
 
 fn definition(definition: SchemaDefinition) -> v1::SchemaDefinition {
@@ -86,13 +86,15 @@ fn definition(definition: SchemaDefinition) -> v1::SchemaDefinition {
 
 /// The changes that a request has. All are checked before the first one is made.
 fn changes(wire: v1::ConfigureSubjectRequest) -> Result<Vec<Change>, RegistryError> {
-    let v1::ConfigureSubjectRequest { subject, level, policy, mode } = wire;
-    let mut changes = Vec::new();
+    let v1::ConfigureSubjectRequest { subject, level, policy, mode, config_json, last_reserved_id } = wire;
+    let mut changes = Vec::from_iter(last_reserved_id.map(Change::ReserveIds));
 
     // An empty level removes the subject's own settings, and an empty mode its own mode.
-    if level.is_some() || policy.is_some() {
+    if level.is_some() || policy.is_some() || config_json.is_some() {
         let removes = level.as_deref() == Some("");
-        let asked = ConfigJson { compatibility: level, compatibility_policy: policy, ..ConfigJson::default() };
+        let mut asked = ConfigJson::parse(config_json.as_deref().unwrap_or("{}"))?;
+        asked.compatibility = level.or(asked.compatibility);
+        asked.compatibility_policy = policy.or(asked.compatibility_policy);
         let config = if removes { None } else { Some(asked.config()?) };
         changes.push(Change::Configure { subject: subject.clone(), config });
     }
@@ -120,7 +122,8 @@ impl ApiService {
     async fn on_get_schema(&self, call: Call<v1::GetSchemaRequest>) -> Result<v1::RegisteredSchema, Status> {
         let (caller, wire) = call.into_parts();
         let name = match wire.name.ok_or_else(|| status::invalid(&"the request names no schema"))? {
-            Name::Id(id) => SchemaName::Id(id),
+            Name::Id(id) if wire.context.is_empty() => SchemaName::Id(id),
+            Name::Id(id) => SchemaName::IdInContext { id, context: wire.context.into() },
             Name::Guid(wire) => SchemaName::Guid(guid(&wire)?),
             Name::Latest(subject) => SchemaName::Latest(subject),
             Name::Version(at) => SchemaName::Version(SubjectVersion::new(at.subject, at.version)),
@@ -175,6 +178,8 @@ impl ApiService {
                 policy: config.compatibility_policy.unwrap_or_else(|| "STRICT".to_owned()),
                 mode: view.mode(subject, true)?.name().to_owned(),
                 has_own_level: subject.is_some() && view.config(subject, false).is_ok_and(|own| own.level.is_some()),
+                has_own_mode: subject.is_some() && view.mode(subject, false).is_ok(),
+                own_config_json: ConfigJson::of(view.config(subject, false).unwrap_or_default()).text(),
             })
         };
         settings.await.map_err(refused)

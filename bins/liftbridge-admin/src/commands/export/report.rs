@@ -48,6 +48,12 @@ impl<'a> Report<'a> {
         };
         let text = || format!("{}  rows: {rows}, size: {}", printable(&view.file), readable_size(bytes));
         self.bar.suspend(|| self.output.result(&view, text))?;
+        if !file.added_beside.is_empty() {
+            let names = printable(&file.added_beside.join("`, `"));
+            self.warn(&format!(
+                "some values do not fit the column with their field's name, and are in `{names:.1000}`"
+            ));
+        }
         if file.has_new_columns {
             self.warn("this file has new or wider columns: read the folder by the names of the columns, with `union_by_name` in DuckDB");
         }

@@ -1,14 +1,15 @@
 //! Reads the messages of a partition as the rows of a table.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::ops::{ControlFlow, Range};
 
 use liftbridge_client::{Client, Offset, PartitionId, Start, Stop, Subscribe, SubscribeError};
 use liftbridge_commitlog::{RecordView, kafka_producer_time};
-use liftbridge_schemas::{DataType, Decoded, Decoder, RecordType};
+use liftbridge_schemas::{DataType, Decoded, DecodedMessage, NamedTypes, RecordType};
 use liftbridge_tables::{Content, Row};
 
-use crate::decoding::{Decoding, Encoded};
+use crate::decoding::{Decoding, Encoded, MessagePart};
 use crate::failure::Failure;
 
 /// At this number, the types of all schemas are forgotten.
@@ -18,12 +19,27 @@ pub(super) struct Rows<'a> {
     client: &'a Client,
     stream: &'a str,
     decoding: Decoding,
-    types: BTreeMap<(i32, RecordType), DataType>,
+    types: BTreeMap<TypeName, DataType>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct TypeName {
+    part: MessagePart,
+    schema_id: i32,
+    record: RecordType,
+}
+
+impl TypeName {
+    fn of(part: MessagePart, decoded: &Decoded) -> Self {
+        Self { part, schema_id: decoded.schema_id, record: decoded.record }
+    }
 }
 
 impl<'a> Rows<'a> {
-    pub(super) async fn new(client: &'a Client, stream: &'a str) -> Result<Self, Failure> {
-        Ok(Self { client, stream, decoding: Decoding::begin(client, stream).await?, types: BTreeMap::new() })
+    pub(super) async fn new(client: &'a Client, stream: &'a str, named_types: NamedTypes) -> Result<Self, Failure> {
+        let mut decoding = Decoding::begin(client, stream).await?;
+        decoding.schemas.named_types = named_types;
+        Ok(Self { client, stream, decoding, types: BTreeMap::new() })
     }
 
     /// Gives `take` the committed messages with these offsets. It resumes a paused partition.
@@ -58,36 +74,53 @@ impl<'a> Rows<'a> {
         record: RecordView<'_>,
         take: impl FnOnce(&Row<'_>) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let (value, headers) = (record.value(), Vec::from_iter(record.headers()));
-        let encoded = Encoded { value, has_key: record.key().is_some(), headers: &headers };
-        let decoded = if self.decoding.expects_schema(&encoded) { self.decode(&encoded).await? } else { None };
-        let content = match &decoded {
-            Some(Ok(it)) => Content::Decoded(it, self.types.get(&(it.schema_id, it.record)).unwrap_or(&DataType::Json)),
+        let value = record.value();
+        let encoded = Encoded { key: record.key(), value, headers: record.headers().collect() };
+        let decoded = self.decode(&encoded).await?;
+        let type_of = |part, decoded| self.types.get(&TypeName::of(part, decoded)).unwrap_or(&DataType::Json);
+        let decoded_key = decoded.key.as_ref().map(|key| (key, type_of(MessagePart::Key, key)));
+        let content = match &decoded.value {
+            Some(Ok(it)) => Content::Decoded(it, type_of(MessagePart::Value, it)),
             Some(Err(reason)) => Content::Undecoded(value, reason),
             None if encoded.is_null() => Content::Tombstone,
             None => Content::Plain(value),
         };
         let (RecordView { offset, time, .. }, producer_time) = (record, kafka_producer_time(record.headers()));
-        take(&Row { partition: partition.get(), offset, time, producer_time, key: record.key(), headers, content })
+        take(&Row {
+            partition: partition.get(),
+            offset,
+            time,
+            producer_time,
+            key: record.key(),
+            decoded_key,
+            headers: encoded.headers,
+            content,
+        })
     }
 
     /// Fails while the registry does not answer. Otherwise the message would stay undecoded in its file for good.
-    async fn decode(&mut self, message: &Encoded<'_>) -> Result<Option<Result<Decoded, String>>, Failure> {
-        let mut decoded = self.decoding.decode(message).await;
-        if let Some(Ok(Decoded { schema_id, record, .. })) = decoded
-            && !self.types.contains_key(&(schema_id, record))
+    async fn decode(&mut self, message: &Encoded<'_>) -> Result<DecodedMessage, Failure> {
+        if self.types.len() >= TYPES_MAX {
+            self.types.clear();
+        }
+        let mut decoded = self.decoding.decode_if_encoded(message).await;
+        if let Some(key) = &decoded.key
+            && self.learn_type(MessagePart::Key, key).await.is_err()
         {
-            if self.types.len() == TYPES_MAX {
-                self.types.clear();
-            }
-            match self.decoding.schemas.give_to(|answers| Decoder::data_type(schema_id, record, answers)).await {
-                Ok(data_type) => _ = self.types.insert((schema_id, record), data_type),
-                Err(reason) => decoded = Some(Err(reason)),
-            }
+            decoded.key = None;
         }
-        match self.decoding.schemas.outage() {
-            Some(error) if matches!(decoded, Some(Err(_))) => Err(error.clone().into()),
-            _ => Ok(decoded),
+        if let Some(Ok(value)) = &decoded.value
+            && let Err(reason) = self.learn_type(MessagePart::Value, value).await
+        {
+            decoded.value = Some(Err(reason));
         }
+        self.decoding.schemas.outage().map_or(Ok(decoded), |error| Err(error.clone().into()))
+    }
+
+    async fn learn_type(&mut self, part: MessagePart, decoded: &Decoded) -> Result<(), String> {
+        if let Entry::Vacant(unknown) = self.types.entry(TypeName::of(part, decoded)) {
+            unknown.insert(self.decoding.data_type(part, decoded).await?);
+        }
+        Ok(())
     }
 }

@@ -76,10 +76,11 @@ impl CsvArguments {
     }
 
     /// The options for rows that are encoded. All fields stay text, so that the schema gives the types.
-    pub(super) fn options_for_schema(&self, charset: Option<Charset>) -> Options {
+    pub(super) fn options_for_schema(&self, charset: Option<Charset>, field_names: Vec<String>) -> Options {
         let mut options = self.options(charset);
         if let Layout::Csv(csv) = &mut options.layout {
             (csv.default_type, csv.types, csv.keeps_rows) = (ColumnType::Text, Vec::new(), false);
+            csv.field_names = field_names;
         }
         options
     }
@@ -91,6 +92,7 @@ impl CsvArguments {
     pub(super) fn options(&self, charset: Option<Charset>) -> Options {
         let types = self.types.clone().unwrap_or_default();
         let csv = CsvOptions {
+            field_names: Vec::new(),
             delimiter: self.delimiter,
             decimal: self.decimal.as_ref().and_then(|sign| sign.bytes().next()),
             skipped_lines: 0,

@@ -80,7 +80,7 @@ impl Input {
     fn of_csv(source: Source, arguments: &PublishArguments, schema: Option<&SchemaEncoding>) -> Result<Self, Failure> {
         let (Source { bytes, place, is_file }, csv) = (source, &arguments.csv);
         let options = match schema {
-            Some(_) => csv.options_for_schema(arguments.encoding),
+            Some(schema) => csv.options_for_schema(arguments.encoding, schema.field_names()),
             None if csv.needs_schema() => {
                 return Err(Failure::usage("--decimal needs --json-rows, or a stream with a schema"));
             }

@@ -2,7 +2,7 @@
 
 use liftbridge_client::Client;
 use liftbridge_ingest_formats::{BadRow, FileError, FileMessage, InputLocation, JsonRow, Reach, RowEncoder, RowFault};
-use liftbridge_schemas::{Encoder, EncoderChoice, PartRule, RowRules};
+use liftbridge_schemas::{DateRules, Dates, Encoder, EncoderChoice, PartRule, RowRules};
 
 use super::PublishArguments;
 use crate::failure::{self, Failure};
@@ -23,6 +23,14 @@ pub(super) struct SchemaArguments {
     /// With `drop`, a column or field that the schema lacks is left out. Otherwise its row is bad.
     #[arg(long, conflicts_with = "exported", value_parser = ["refuse", "drop"], value_name = "RULE")]
     extra: Option<String>,
+    /// How to read doubtful dates: `dmy`, `mdy` or `ymd` for their order, and `spreadsheet` or `unix` for bare numbers.
+    #[arg(long, conflicts_with = "exported", value_name = "FORM")]
+    #[arg(value_parser = |text: &str| Dates::named(text).ok_or(Dates::NAMES))]
+    dates: Option<Dates>,
+    /// The offset of the timestamps that name none, such as `Z` or `+01:00`.
+    #[arg(long, conflicts_with = "exported", allow_hyphen_values = true, value_name = "OFFSET")]
+    #[arg(value_parser = |text: &str| DateRules::parse_utc_offset(text).ok_or(DateRules::OFFSETS))]
+    utc_offset: Option<i32>,
 }
 
 /// Encodes all rows of one command by the same version.
@@ -37,10 +45,16 @@ impl SchemaEncoding {
     pub(super) async fn of(arguments: &PublishArguments, client: &Client) -> Result<Option<Self>, Failure> {
         let PublishArguments { stream, csv, schema, .. } = arguments;
         let choice = EncoderChoice { version: schema.schema_version, message: schema.schema_message.clone() };
-        let is_asked_for = schema.encode || schema.extra.is_some() || choice != EncoderChoice::default();
+        let dates = DateRules { dates: schema.dates, utc_offset: schema.utc_offset };
+        let is_asked_for = schema.encode
+            || dates != DateRules::default()
+            || schema.extra.is_some()
+            || choice != EncoderChoice::default();
         let checks = match is_asked_for {
             true if !schema.encode && !csv.csv => {
-                return Err(Failure::usage("--schema-version, --schema-message and --extra need --encode or --csv"));
+                return Err(Failure::usage(
+                    "--schema-version, --schema-message, --dates, --utc-offset and --extra need --encode or --csv",
+                ));
             }
             true => Some(client.stream_checks(stream).await?),
             false if csv.has_rows() => checks_of(client, stream).await?,
@@ -62,7 +76,11 @@ impl SchemaEncoding {
             Err(reason) => return Err(cannot(with_flags(&reason))),
         };
         let drops_extra = schema.extra.as_deref() == Some("drop");
-        Ok(Some(Self { encoder, rules: RowRules { is_csv: csv.csv, decimal_sign: None, drops_extra } }))
+        Ok(Some(Self { encoder, rules: RowRules { is_csv: csv.csv, decimal_sign: None, drops_extra, dates } }))
+    }
+
+    pub(super) fn field_names(&self) -> Vec<String> {
+        self.encoder.field_names()
     }
 
     /// The last step of the parser of CSV.
@@ -91,6 +109,13 @@ impl SchemaEncoding {
 
 /// The encoder's advice names the parameters of the HTTP API.
 fn with_flags(reason: &str) -> String {
-    let reason = reason.replace("the option `message`", "--schema-message");
-    reason.replace("the option `decimal`", "--decimal").replace("the option `extra=drop`", "`--extra drop`")
+    let flags = [
+        ["message", "--schema-message"],
+        ["decimal", "--decimal"],
+        ["extra=drop", "`--extra drop`"],
+        ["dates", "--dates"],
+        ["utc_offset", "--utc-offset"],
+        ["skip", "--header-line"],
+    ];
+    flags.iter().fold(reason.to_owned(), |text, [option, flag]| text.replace(&format!("the option `{option}`"), flag))
 }

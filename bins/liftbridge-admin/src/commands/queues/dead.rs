@@ -5,7 +5,7 @@ use std::collections::btree_map::Entry;
 use std::time::Duration;
 
 use liftbridge_client::{Client, Code, DeadLetter, DeadLetterFilter, Offset, PartitionId, QueueError, Timestamp};
-use liftbridge_schemas::Decoded;
+use liftbridge_schemas::{Decoded, DecodedMessage};
 use serde::Serialize;
 use serde_json::json;
 
@@ -126,8 +126,7 @@ struct Decodings<'a> {
 }
 
 impl Decodings<'_> {
-    /// `None` for a value without a schema.
-    async fn decode(&mut self, letter: &DeadLetter) -> Result<Option<Result<Decoded, String>>, Failure> {
+    async fn decode(&mut self, letter: &DeadLetter) -> Result<DecodedMessage, Failure> {
         if self.by_stream.len() >= DECODINGS_MAX {
             self.by_stream.clear();
         }
@@ -135,13 +134,7 @@ impl Decodings<'_> {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert(Decoding::begin(self.client, &letter.stream).await?),
         };
-        let message = &letter.message;
-        let headers = Vec::from_iter(message.headers.iter().map(|(name, value)| (name.as_bytes(), &value[..])));
-        let encoded = Encoded { value: &message.value, has_key: message.key.is_some(), headers: &headers };
-        if !decoding.expects_schema(&encoded) {
-            return Ok(None);
-        }
-        Ok(decoding.decode(&encoded).await)
+        Ok(decoding.decode_if_encoded(&Encoded::of(&letter.message)).await)
     }
 }
 
@@ -207,12 +200,10 @@ pub(super) async fn list(arguments: DeadArguments, client: &Client, output: &mut
     let mut has_more = false;
     while !has_more && let Some(part) = parts.list_next().await? {
         for letter @ DeadLetter { message, tries, reason, error, is_replayed, .. } in part.iter().take(left) {
-            let decoded = if decode || !is_json { decodings.decode(letter).await? } else { None };
+            let decoded = if decode || !is_json { decodings.decode(letter).await? } else { DecodedMessage::default() };
             if is_json {
                 let mut message = MessageView::received(message);
-                if let Some(decoded) = decoded {
-                    message.decode(decoded);
-                }
+                message.decode(decoded);
                 let original = OriginalView::of(letter);
                 output.json(&LetterView {
                     message,
@@ -223,7 +214,7 @@ pub(super) async fn list(arguments: DeadArguments, client: &Client, output: &mut
                     is_replayed: *is_replayed,
                 })?;
             } else {
-                rows.push(cells(letter, decoded.and_then(Result::ok).as_ref()));
+                rows.push(cells(letter, decoded.value.and_then(Result::ok).as_ref()));
                 if letters.offset.is_some() && !error.is_empty() {
                     whole_errors.push(Vec::from_iter(error.lines().map(printable)).join("\n"));
                 }

@@ -6,10 +6,11 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use liftbridge_client::{
     Client, NewSchema, RegisteredVersion, SchemaDefinition, SchemaReference, SchemaType, SubjectVersion,
 };
+use liftbridge_schemas::ambiguous_messages;
 use serde::Serialize;
 
 use crate::commands::changed::lines;
-use crate::failure::Failure;
+use crate::failure::{Failure, warn};
 use crate::output::Output;
 use crate::secrets::text_of;
 
@@ -67,6 +68,12 @@ impl PutArguments {
         let schema_type = self.schema_type.or_else(|| type_of(&self.file)).ok_or_else(unknown)?;
         let mut definition = SchemaDefinition::new(schema_type, text_of(&self.file)?);
         definition.references.clone_from(&self.references);
+        if let Some(name) = ambiguous_messages(&definition).first() {
+            warn(&format!(
+                "the message `{name}` stands after a map, so clients count it differently and need separate versions: \
+                 declare nested messages before the maps"
+            ));
+        }
         let schema = NewSchema::new(&self.subject, definition);
         Ok(if self.normalize { schema.normalize() } else { schema })
     }

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use liftbridge_client::{Client, NewSchema, RegisteredSchema, SchemaName, SubjectChanges, SubjectVersion};
+use liftbridge_client::{
+    Client, NewSchema, RegisteredSchema, SchemaName, SubjectChanges, SubjectSettings, SubjectVersion,
+};
 use liftbridge_registry_client::{Login, RegistryClient, RegistryConfig};
 use liftbridge_schemas::confluent::ConfigJson;
 
@@ -86,7 +88,9 @@ impl Registry<'_> {
                 for subject in client.subjects().await? {
                     // The first list has all versions, and the second one corrects those that are in use.
                     add(&subject, client.versions(&subject, true).await?, VersionState::Deleted);
-                    add(&subject, client.versions(&subject, false).await?, VersionState::InUse);
+                    let in_use = client.versions(&subject, false).await?;
+                    check_has_latest(client, &subject, &in_use).await?;
+                    add(&subject, in_use, VersionState::InUse);
                 }
             }
         }
@@ -101,16 +105,21 @@ impl Registry<'_> {
         })
     }
 
-    /// Adds a version with its id.
-    pub(super) async fn add(self, at: &SubjectVersion, schema: &RegisteredSchema) -> Result<(), Failure> {
-        match self {
+    /// Adds a version with its id, and returns the guid that it has there.
+    pub(super) async fn add(self, at: &SubjectVersion, schema: &RegisteredSchema) -> Result<Option<u128>, Failure> {
+        Ok(match self {
             Self::Own(client) => {
                 let new = NewSchema::new(&at.subject, schema.definition.clone());
-                client.register_schema(new.imported(schema.id, at.version, schema.guid)).await?;
+                client.register_schema(new.imported(schema.id, at.version, schema.guid)).await?.guid
             }
             Self::Other(client) => client.import(at, schema).await?,
-        }
-        Ok(())
+        })
+    }
+
+    /// Keeps new schemas from getting an id that the source has. Other registries have no call for that.
+    pub(super) async fn reserve_ids(self, last: i32) -> Result<(), Failure> {
+        let Self::Own(client) = self else { return Ok(()) };
+        check_not_ignored(&client.configure_subject(None, SubjectChanges::new().reserve_ids_up_to(last)).await?)
     }
 
     pub(super) async fn delete(self, at: &SubjectVersion) -> Result<(), Failure> {
@@ -121,32 +130,73 @@ impl Registry<'_> {
         Ok(())
     }
 
-    /// The own level and policy of a subject, or the defaults.
+    /// The own settings of a subject, or the defaults.
     pub(super) async fn config(self, subject: Option<&str>) -> Result<ConfigJson, Failure> {
-        let (compatibility_level, compatibility_policy) = match self {
+        let mut config = match self {
             Self::Own(client) => {
                 let settings = client.subject_settings(subject).await?;
-                let is_own = settings.has_own_level || subject.is_none();
-                // Many registries know no policy, so the usual one is left out.
-                (is_own.then_some(settings.level), Some(settings.policy).filter(|policy| policy == "LENIENT"))
+                // An older server tells only the level and the policy.
+                ConfigJson::parse(&settings.own_config_json).unwrap_or_else(|_| ConfigJson {
+                    compatibility_level: (settings.has_own_level || subject.is_none()).then_some(settings.level),
+                    compatibility_policy: Some(settings.policy).filter(|policy| policy == "LENIENT"),
+                    ..ConfigJson::default()
+                })
             }
-            Self::Other(client) => {
-                let config = client.config(subject).await?.unwrap_or_default();
-                (config.compatibility_level.or(config.compatibility), config.compatibility_policy)
-            }
+            Self::Other(client) => client.config(subject).await?.unwrap_or_default(),
         };
-        Ok(ConfigJson { compatibility_level, compatibility_policy, ..ConfigJson::default() })
+        config.compatibility_level = config.compatibility_level.or(config.compatibility.take());
+        Ok(config)
     }
 
     pub(super) async fn configure(self, subject: Option<&str>, config: ConfigJson) -> Result<(), Failure> {
-        match self {
+        let client = match self {
+            Self::Own(client) => client,
+            Self::Other(client) => return Ok(client.configure(subject, config).await?),
+        };
+        let changes = SubjectChanges::new().config_json(config.text());
+        let changes = config.compatibility_level.into_iter().fold(changes, SubjectChanges::level);
+        let changes = config.compatibility_policy.into_iter().fold(changes, SubjectChanges::policy);
+        let settings = client.configure_subject(subject, changes).await?;
+        if config.normalize.is_some() || !config.others.is_empty() { check_not_ignored(&settings) } else { Ok(()) }
+    }
+
+    /// The own mode of a subject, or the default.
+    pub(super) async fn mode(self, subject: Option<&str>) -> Result<Option<String>, Failure> {
+        Ok(match self {
             Self::Own(client) => {
-                let changes = config.compatibility_level.into_iter().fold(SubjectChanges::new(), SubjectChanges::level);
-                let changes = config.compatibility_policy.into_iter().fold(changes, SubjectChanges::policy);
-                client.configure_subject(subject, changes).await?;
+                let settings = client.subject_settings(subject).await?;
+                (settings.has_own_mode || subject.is_none()).then_some(settings.mode)
             }
-            Self::Other(client) => client.configure(subject, config).await?,
+            Self::Other(client) => client.mode(subject).await?,
+        })
+    }
+
+    pub(super) async fn set_mode(self, subject: &str, mode: &str) -> Result<(), Failure> {
+        match self {
+            Self::Own(client) => drop(client.configure_subject(Some(subject), SubjectChanges::new().mode(mode)).await?),
+            Self::Other(client) => client.set_mode(Some(subject), mode).await?,
         }
         Ok(())
     }
+}
+
+/// A registry without pages may cut a list and not say so.
+async fn check_has_latest(client: &RegistryClient, subject: &str, listed: &[u32]) -> Result<(), Failure> {
+    let latest = match client.schema(&SchemaName::Latest(subject.to_owned())).await {
+        Err(failure) if failure.concerns_content() => None,
+        found => found?.and_then(|mut schema| schema.versions.pop()),
+    };
+    match latest {
+        Some(at) if !listed.contains(&at.version) => Err(Failure::NotCopied {
+            version: at.to_string(),
+            cause: Box::new(Failure::usage(
+                "the registry does not list it: if it is not new, raise the registry's limit for lists",
+            )),
+        }),
+        _ => Ok(()),
+    }
+}
+
+fn check_not_ignored(answer: &SubjectSettings) -> Result<(), Failure> {
+    if answer.own_config_json.is_empty() { Err(Failure::usage("the server is too old for it")) } else { Ok(()) }
 }

@@ -30,7 +30,7 @@ pub(crate) struct ModeArguments {
     /// The subject. Without it, the default of all subjects.
     subject: Option<String>,
     /// The new mode. With IMPORT, each new version must bring its id.
-    #[arg(long, value_parser = ["READWRITE", "READONLY", "IMPORT"], ignore_case = true, value_name = "MODE")]
+    #[arg(long, value_parser = ["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"], ignore_case = true, value_name = "MODE")]
     set: Option<String>,
     /// Go by the default mode again.
     #[arg(long, conflicts_with = "set")]

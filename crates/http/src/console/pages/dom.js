@@ -1,7 +1,7 @@
 // Builds the parts of pages. Every string becomes a text node, never markup.
 
 import { query } from "./api.js";
-import { count } from "./text.js";
+import { count, printable } from "./text.js";
 
 /** The most rows that the server sends of a list. */
 const ROWS_MAX = 100;
@@ -22,7 +22,8 @@ export function element(tag, attributes = {}, ...children) {
 
 /** Replaces the children of an element. @param {Element} parent @param {...any} children */
 export function fill(parent, ...children) {
-  parent.replaceChildren(...children.flat(Infinity).filter((child) => child != null && child !== false));
+  const present = children.flat(Infinity).filter((child) => child != null && child !== false);
+  parent.replaceChildren(...present.map((child) => (typeof child === "string" ? printable(child) : child)));
   return parent;
 }
 
@@ -40,6 +41,13 @@ export const status = () => element("p", { role: "status" });
 /** A labelled input. */
 export function field(label, name, more = {}) {
   return element("label", {}, label, element("input", { name, autocomplete: "off", spellcheck: "false", ...more }));
+}
+
+/** A labelled input of several lines. @param {string} label @param {string} name @param {number} rows */
+export function area(label, name, rows, text = "") {
+  const input = element("textarea", { name, rows, spellcheck: "false" });
+  input.value = text;
+  return element("label", {}, label, input);
 }
 
 /** A labelled choice. @param {[string, string][]} options Each has a value and a text. */

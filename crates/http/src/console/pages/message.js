@@ -3,7 +3,7 @@
 import { call, post, url } from "./api.js";
 import { button, dialog, element, fill, form, link, note, row, status, submit, table } from "./dom.js";
 import { stored } from "./publish.js";
-import { base64Of, bytesOf, hexDump, indented, isCut, isJson, readable, size, textOf } from "./text.js";
+import { base64Of, bytesOf, hexDump, indented, isBinary, isCut, isJson, readable, size, textOf } from "./text.js";
 
 /** With one of these headers, the server would take the copy for a repetition. */
 const IDS = /^(Liftbridge-Message-Id|Nats-Msg-Id)$/i;
@@ -31,7 +31,7 @@ export function openMessage(stream, message, mayPublish) {
     fill(shown, views[name]());
     buttons.forEach((it) => it.setAttribute("aria-pressed", `${it.textContent === name}`));
   };
-  show(decoded ? "Decoded" : text == null ? "Hex" : hasJson ? "JSON" : "Text");
+  show(decoded ? "Decoded" : isBinary(value) ? "Hex" : hasJson ? "JSON" : "Text");
   const whole = url("value", { stream, partition, offset, isolation: "read_uncommitted" });
   const hidden = message.header_count - headers.length;
   dialog(
@@ -39,6 +39,7 @@ export function openMessage(stream, message, mayPublish) {
     note(`Stored at ${time}. ${message.is_null ? "The value is null" : `The value has ${size(value.size)}`}.`),
     message.producer_time && note(`The producer's time is ${message.producer_time}.`),
     key && element("p", {}, "Key: ", element("code", {}, readable(key))),
+    message.decoded_key && element("p", {}, "Decoded key: ", element("code", {}, readable(message.decoded_key))),
     decoded &&
       element(
         "p",

@@ -34,7 +34,7 @@ function columnsOf(rows, names, open) {
     ["Partition", (it) => it.partition],
     ["Stored (UTC)", (it) => shortTime(it.time), "code"],
     rows.some((it) => it.producer_time) && ["Produced (UTC)", (it) => shortTime(it.producer_time), "code"],
-    (!names.length || rows.some((it) => it.key)) && ["Key", (it) => it.key && shown(firstLine(it.key)), "code"],
+    (!names.length || rows.some((it) => it.key)) && ["Key", (it) => it.key && shown(firstLine(it.decoded_key ?? it.key)), "code"],
     !names.length && ["Headers", (it) => headers(it).join(", "), "code"],
     (!names.length || rows.some(hasNoColumn)) && ["Value", (it) => hasNoColumn(it) && valueOf(it), "code"],
     ...names.map((name) => [name || '""', ofField(name), "code"]),

@@ -1,7 +1,7 @@
 // The form that publishes one message.
 
 import { post } from "./api.js";
-import { choice, element, field, fill, form, link, row, status, submit } from "./dom.js";
+import { area, choice, element, field, fill, form, link, row, status, submit } from "./dom.js";
 import { base64Of, rate } from "./text.js";
 
 /** Says where a message was stored. */
@@ -29,8 +29,6 @@ export function publish(visit) {
     };
     fill(outcome, stored(stream, await post("publish", message, { stream })));
   };
-  const area = (label, name, rows) =>
-    element("label", {}, label, element("textarea", { name, rows, spellcheck: "false" }));
   return [
     element("h1", {}, "Publish"),
     form(

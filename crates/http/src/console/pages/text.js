@@ -53,8 +53,18 @@ export function textOf(bytes) {
 /** @param {Uint8Array} bytes */
 const hex = (bytes) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
 
+/** Control characters besides tabs and line ends, and the marks that turn the direction of text. */
+const UNPRINTABLE = /(?!\t|\r?\n)[\p{Cc}\p{Bidi_Control}\u2028\u2029]/gu;
+
+/** Escapes what would be invisible, or would change the look of its neighbours. @param {string} text */
+export const printable = (text) => text.replace(UNPRINTABLE, (it) => `\\u{${it.charCodeAt(0).toString(16)}}`);
+
+/** The bytes of a number can be UTF-8 too, but texts lack the lowest control characters. @param {Bytes} bytes */
+export const isBinary = (bytes) => textOf(bytes) == null || bytesOf(bytes).some((byte) => byte < 7);
+
 /** Text, or hexadecimal digits if the bytes are no text. @param {Bytes} bytes */
-export const readable = (bytes) => (textOf(bytes) ?? `hex ${hex(bytesOf(bytes))}`) + (isCut(bytes) ? "…" : "");
+export const readable = (bytes) =>
+  (isBinary(bytes) ? `hex ${hex(bytesOf(bytes))}` : textOf(bytes)) + (isCut(bytes) ? "…" : "");
 
 /** What fits into the cell of a table. @param {Bytes | null} bytes */
 export function firstLine(bytes) {

@@ -14,7 +14,12 @@ fn history() -> Logged {
     full.rule_set = quoted("{'r':2}");
     registry.put("a/b", definition(Json, "true")).unwrap();
     registry.put("c", full).unwrap();
-    let config = Some(Config { level: Some(Level::default()), is_lenient: Some(true), normalizes: Some(false) });
+    let config = Some(Config {
+        level: Some(Level::default()),
+        is_lenient: Some(true),
+        normalizes: Some(false),
+        ..Config::default()
+    });
     registry.change(&Change::Configure { subject: None, config }).unwrap();
     registry.set_level(Some("c"), "full").unwrap();
     registry.set_mode(Some("c"), Some(Mode::Import), true).unwrap();

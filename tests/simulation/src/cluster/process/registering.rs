@@ -12,12 +12,7 @@ use crate::cluster::words::{CHECKED, Said, SchemaTold};
 
 impl Client {
     pub(in crate::cluster) async fn register(self, subject: &'static str, draft: Draft) {
-        let asked = Registration {
-            subject: subject.to_owned(),
-            definition: draft.definition(),
-            normalizes: false,
-            imported: None,
-        };
+        let asked = Registration::new(subject, draft.definition());
         match self.caller.register(&self.broker, asked).await {
             Ok(entry) => self.say(Said::Schema(SchemaTold::Registered(Version::of(&entry)))),
             Err(error) if error.code == Code::Incompatible => self.say(Said::Schema(SchemaTold::Incompatible)),

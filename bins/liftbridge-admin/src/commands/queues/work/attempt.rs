@@ -118,7 +118,7 @@ impl Runner {
     }
 
     async fn input(&self, message: &ReceivedMessage) -> Result<Bytes, NoInput> {
-        let Some(decoders) = &self.decoders else { return self.arguments.input.write(message, None) };
+        let Some(decoders) = &self.decoders else { return self.arguments.input.write(message, Default::default()) };
         let deadline = Instant::now() + SCHEMA_TIMEOUT;
         loop {
             match decoders.decode(message).await {

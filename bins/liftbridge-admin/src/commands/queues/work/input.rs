@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use liftbridge_client::{Client, ReceivedMessage};
-use liftbridge_schemas::Decoded;
+use liftbridge_schemas::DecodedMessage;
 use tokio::sync::Mutex;
 
 use crate::decoding::{Decoding, Encoded};
@@ -26,14 +26,15 @@ pub(super) enum NoInput {
 }
 
 impl InputForm {
-    pub(super) fn write(self, message: &ReceivedMessage, decoded: Option<Decoded>) -> Result<Bytes, NoInput> {
+    pub(super) fn write(self, message: &ReceivedMessage, decoded: DecodedMessage) -> Result<Bytes, NoInput> {
         match self {
-            Self::Value => Ok(decoded.map_or_else(|| message.value.clone(), |decoded| decoded.json.into())),
+            Self::Value => Ok(decoded
+                .value
+                .and_then(Result::ok)
+                .map_or_else(|| message.value.clone(), |decoded| decoded.json.into())),
             Self::Json => {
                 let mut view = MessageView::received(message);
-                if let Some(decoded) = decoded {
-                    view.decode(Ok(decoded));
-                }
+                view.decode(decoded);
                 let json = serde_json::to_string(&view).map_err(|error| NoInput::Undecodable(error.to_string()))?;
                 Ok((json + "\n").into())
             }
@@ -52,8 +53,7 @@ impl Decoders {
         Self { client: client.clone(), by_stream: Mutex::default() }
     }
 
-    /// `None` for a tombstone, and for a value without a schema.
-    pub(super) async fn decode(&self, message: &ReceivedMessage) -> Result<Option<Decoded>, NoInput> {
+    pub(super) async fn decode(&self, message: &ReceivedMessage) -> Result<DecodedMessage, NoInput> {
         let mut by_stream = self.by_stream.lock().await;
         // After a failure it is not put back, because the checks of the stream may have changed.
         let mut decoding = match by_stream.remove(&message.stream) {
@@ -62,16 +62,15 @@ impl Decoders {
                 .await
                 .map_err(|error| NoInput::Outage(error.to_string()))?,
         };
-        let headers = Vec::from_iter(message.headers.iter().map(|(name, value)| (name.as_bytes(), &value[..])));
-        let encoded = Encoded { value: &message.value, has_key: message.key.is_some(), headers: &headers };
-        let decoded = if decoding.expects_schema(&encoded) { decoding.decode(&encoded).await } else { None };
-        match decoded.transpose() {
-            Ok(decoded) => {
+        let decoded = decoding.decode_if_encoded(&Encoded::of(message)).await;
+        match (decoding.schemas.outage(), &decoded.value) {
+            (Some(_), Some(Err(reason))) => Err(NoInput::Outage(reason.clone())),
+            (Some(error), _) => Err(NoInput::Outage(error.to_string())),
+            (None, Some(Err(reason))) => Err(NoInput::Undecodable(reason.clone())),
+            (None, _) => {
                 by_stream.insert(message.stream.clone(), decoding);
                 Ok(decoded)
             }
-            Err(reason) if decoding.schemas.outage().is_some() => Err(NoInput::Outage(reason)),
-            Err(reason) => Err(NoInput::Undecodable(reason)),
         }
     }
 }

@@ -1,0 +1,1 @@
+"""What the tests of `liftbridge-admin export` share."""

@@ -1,5 +1,6 @@
 """Checks with an outside registry, also while it does not answer, and imports from one."""
 
+import json
 import signal
 from contextlib import contextmanager
 from pathlib import Path
@@ -24,6 +25,7 @@ from registries import (
     record,
 )
 from server import DEADLINE, run
+from stand_ins import StandIn, serve
 
 HERE = Path(__file__).parent
 NEWER_ORDER = record("shop.Order", id="int", address=WHOLE_ORDER["fields"][1]["type"], note=("string", ""))
@@ -138,3 +140,52 @@ def test_an_import_keeps_the_ids_and_old_messages_decode(request, cleanup, serve
         assert [it.get("json") for it in decoded(server, kind)] == [ORDER]
         assert deserialized(server.url, kind, read(server, kind)) == [ORDER]
     assert ours.register("new", '"long"') > max(ids(source).values())
+
+
+# For each context: a message with the id 1, and its value. It fits the schema of no other context.
+IN_CONTEXT = {
+    "": (framed(1, b"\x0e"), {"count": 7}),
+    ":.prod:": (framed(1, b"\x04ab"), {"city": "ab"}),
+    ":.test:": (framed(1, b"\x01\x0e"), {"box": {"is_open": True, "size": 7}}),
+}
+
+
+@pytest.fixture
+def with_contexts(cleanup):
+    """The id 1 means another schema in each context. So does the reference to `box`."""
+    registry, box = StandIn(), [{"name": "Box", "subject": "box", "version": 1}]
+    registry.add("orders-value", 1, record("Order", count="int"))
+    registry.add("box", 2, record("Box", label="string"))
+    registry.add(":.prod:orders-value", 1, record("Order", city="string"))
+    registry.add(":.prod:others-value", 2, record("Other", city="string"))
+    registry.add(":.test:orders-value", 1, record("Order", box="Box"), references=box)
+    registry.add(":.test:box", 2, record("Box", is_open="boolean", size="int"))
+    return serve(cleanup, registry)
+
+
+def assert_goes_by_context(server, stream, context):
+    url, (message, value) = f"{server.url}/v1/streams/{stream}/publish", IN_CONTEXT[context]
+    answers = {name: curl(f"{url}/raw", it) for name, (it, _) in IN_CONTEXT.items()}
+    assert {name: it[0] for name, it in answers.items()} == dict.fromkeys(IN_CONTEXT, 400) | {context: 200}, answers
+    assert curl(f"{url}/raw", framed(2, b"\x04ab"))[0] == 400
+    status, answer = curl(f"{url}/json", json.dumps(value).encode())
+    assert (status, answer.get("schema_id")) == (200, 1), answer
+    assert values(server, stream) == [message] * 2
+    assert [it.get("json") for it in decoded(server, stream)] == [value] * 2
+
+
+@pytest.mark.parametrize("context", [".prod", ".test"])
+def test_the_address_may_name_a_context(start_server, with_contexts, context):
+    server = start_server({"schemas.registry": f"{with_contexts}/contexts/{context}"})
+    create_checked(server, "qualified", "full", "--schema-subject", f":{context}:orders-value")
+    create_checked(server)
+    for stream in ["qualified", "orders"]:
+        assert_goes_by_context(server, stream, f":{context}:")
+
+
+@pytest.mark.full
+def test_each_stream_goes_by_the_context_of_its_subject(start_server, with_contexts):
+    server = start_server({"schemas.registry": with_contexts})
+    for number, context in enumerate(["", ":.prod:", ":.test:", ""]):
+        create_checked(server, f"orders-{number}", "full", "--schema-subject", f"{context}orders-value")
+        assert_goes_by_context(server, f"orders-{number}", context)

@@ -73,7 +73,7 @@ def test_the_last_branch_of_a_union_keeps_its_column(stream, folder):
     assert column(folder, "(v__Paid.cents, v__Refunded.cents)") == [(None, 1), (None, 2)]
 
 
-def test_a_new_branch_makes_parallel_lists_and_maps_and_text_goes_on(stream, folder):
+def test_a_new_branch_makes_parallel_lists_and_maps(stream, folder):
     def order(item, note):
         return record("Order", steps={"type": "array", "items": item}, marks={"type": "map", "values": item}, note=note)
 
@@ -86,7 +86,7 @@ def test_a_new_branch_makes_parallel_lists_and_maps_and_text_goes_on(stream, fol
     assert column(folder, "steps__text") == [None, [None, "3"]]
     assert column(folder, "marks") == [{"a": 1}, {"a": None, "b": 5}]
     assert column(folder, "marks__text") == [None, {"a": "4", "b": None}]
-    assert column(folder, "(note, note__long)") == [("late", None), ("6", 6)]
+    assert column(folder, "(note, note__long)") == [("late", None), (None, 6)]
 
 
 def test_names_that_differ_only_by_case_get_a_suffix_at_every_depth(stream, folder):

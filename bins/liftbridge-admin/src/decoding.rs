@@ -51,6 +51,7 @@ impl Decoding {
     pub(crate) async fn begin(client: &Client, stream: &str) -> Result<Self, Failure> {
         let checks = checks_of(client, stream).await?;
         let values = Decoder::new(checks.as_ref().and_then(|it| PartRule::of_values(stream, &it.value)).map(Arc::new));
+        let values = values.in_context_of(checks.as_ref().map_or("", |it| &it.value.subject));
         let keys =
             KeyDecoder::new(stream, checks.and_then(|it| PartRule::of_keys(stream, &it.key)).map(Arc::new), &values);
         Ok(Self { values, keys, schemas: KnownSchemas::new(client) })

@@ -3,7 +3,7 @@
 from .matrix import Cell
 
 # In these samples, a map stands before a nested message.
-SHIFTED = ["map-before", "map-between", "deep-maps", "imported-map"]
+SHIFTED = ["map-before", "map-between", "deep-maps"]
 # Go sends these with the map first, but counts in the order of its file.
 MISPRINTED_BY_GO = ["map-after", "map-between"]
 
@@ -27,7 +27,7 @@ def expected(sample: str, cell: Cell) -> str:
         return "misread" if is_misprinted and cell.first == "go" else "not found"
     # With the latest version, Python writes no nested message, and Java counts in the text that it gets.
     is_safe = cell.writer == "python" or (cell.writer == "java" and not normalizes)
-    return "right" if is_safe or sample == "imported-map" else "misread"
+    return "right" if is_safe else "misread"
 
 
 def _counting(sample: str, source: str, normalizes: bool) -> str:

@@ -44,8 +44,7 @@ pub struct JsonMessage<'a> {
     _timestamp: Option<IgnoredAny>,
     #[serde(rename = "schema_id")]
     _schema_id: Option<IgnoredAny>,
-    #[serde(rename = "key_json")]
-    _key_json: Option<IgnoredAny>,
+    key_json: Option<IgnoredAny>,
     #[serde(rename = "key_schema_id")]
     _key_schema_id: Option<IgnoredAny>,
     #[serde(rename = "decode_error")]
@@ -85,6 +84,9 @@ impl<'a> JsonMessage<'a> {
         let key = match (self.key, self.key_base64) {
             (Some(_), Some(_)) => return Err("a message has only one of `key` and `key_base64`".to_owned()),
             (None, Some(encoded)) => Some(decode("key_base64", &encoded)?),
+            (None, None) if self.key_json.is_some() => {
+                return Err("`key_json` is not encoded: send the key as `key` or `key_base64`".to_owned());
+            }
             (text, None) => text.map(Bytes::from),
         };
         let value = match (self.value, self.value_base64, self.json) {

@@ -81,8 +81,18 @@ pub struct DataField {
     /// In a table: the field whose values it has, if that has another name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
+    /// The full name of the one Avro record that it has, also within lists and maps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub record_name: Option<String>,
     /// Its type.
     pub data_type: DataType,
+}
+
+impl DataField {
+    /// A field with only a name and a type.
+    pub fn new(name: impl Into<String>, data_type: DataType) -> Self {
+        Self { name: name.into(), source: None, record_name: None, data_type }
+    }
 }
 
 impl DataType {
@@ -109,11 +119,7 @@ impl DataType {
     }
 
     pub(crate) fn record<'a>(fields: impl IntoIterator<Item = (&'a str, Self)>) -> Self {
-        let fields = Vec::from_iter(fields.into_iter().map(|(name, data_type)| DataField {
-            name: name.to_owned(),
-            source: None,
-            data_type,
-        }));
+        let fields = Vec::from_iter(fields.into_iter().map(|(name, data_type)| DataField::new(name, data_type)));
         if fields.is_empty() { Self::Json } else { Self::Record(fields) }
     }
 }

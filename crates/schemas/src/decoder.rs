@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use liftbridge_types::{SchemaCheck, SchemaName, SchemaType};
 
+use crate::confluent::context_of_subject;
 use crate::data_type::DataType;
 use crate::framing::{Part, name_of_id};
 use crate::language::RecordType;
@@ -93,6 +94,12 @@ impl Decoder {
     pub fn new(rule: Option<Arc<PartRule>>) -> Self {
         let context = rule.as_ref().and_then(|rule| rule.context.clone());
         Self { plain: rule.filter(|rule| rule.check == SchemaCheck::Plain), context }
+    }
+
+    /// The ids of a stream are those of its subject's context, also while its check is off.
+    #[must_use]
+    pub fn in_context_of(self, subject: &str) -> Self {
+        Self { context: self.context.or_else(|| context_of_subject(subject).map(str::to_owned)), ..self }
     }
 
     /// The schema that a value names.

@@ -244,13 +244,14 @@ impl RowRules {
             return Ok(());
         }
         let names = LazyCell::new(|| BTreeSet::from_iter(members.iter().map(|member| &*member.name)));
-        for Member { name, .. } in
-            members.iter().filter(|it| it.name.contains(char::is_uppercase) && !is_field(&it.name))
-        {
-            let lower = name.to_lowercase();
-            if is_field(&lower) && !names.contains(lower.as_str()) {
+        for Member { name, .. } in members.iter().filter(|it| !is_field(&it.name)) {
+            let (first, rest) = name.split_at_checked(1).unwrap_or(("", name));
+            let spellings =
+                [name.to_lowercase(), name.to_uppercase(), first.to_lowercase() + rest, first.to_uppercase() + rest];
+            if let Some(field) = spellings.iter().find(|it| *it != name && is_field(it) && !names.contains(it.as_str()))
+            {
                 return Err(
-                    Mismatch::new(format_args!("the schema spells it `{lower}`, so it is not dropped")).within(name)
+                    Mismatch::new(format_args!("the schema spells it `{field}`, so it is not dropped")).within(name)
                 );
             }
         }

@@ -4,7 +4,7 @@ mod spelling;
 #[cfg(test)]
 mod tests;
 
-use chrono::{DateTime, NaiveDateTime, SecondsFormat};
+use chrono::{DateTime, NaiveDateTime, SecondsFormat, Timelike};
 
 pub use self::spelling::Dates;
 use crate::data_type::DataType;
@@ -81,7 +81,7 @@ impl Time {
 
     /// The count for a number of JSON. Programs write those, so only a date is doubted.
     pub(crate) fn count_of_number(self, digits: &str, rules: DateRules) -> Result<i64, Mismatch> {
-        if rules.dates == Some(Dates::Spreadsheet) {
+        if rules.dates == Some(Dates::Spreadsheet) || self.form == Form::Date && rules.dates.is_some() {
             return self.count_of_text(digits, rules);
         }
         let count = integer(digits)?;
@@ -89,15 +89,22 @@ impl Time {
     }
 
     pub(crate) fn count_of_text(self, text: &str, rules: DateRules) -> Result<i64, Mismatch> {
+        let text = text.trim();
         let is_count = match rules.dates {
-            Some(Dates::Unix) => true,
-            Some(Dates::Spreadsheet) => false,
-            _ => self.form == Form::OfDay || spelling::compact_date(text.trim(), rules.dates).is_none(),
+            Some(dates) => dates == Dates::Unix,
+            // A count has no zero in front. `0930` and `1030` are usual spellings of a time of day.
+            None if text.len() > 1 && text.starts_with('0') => false,
+            None if self.form == Form::OfDay => !(100..240_000).contains(&text.parse().unwrap_or(0)),
+            None => spelling::compact_date(text, None).is_none(),
         };
-        if is_count && let Ok(count) = text.trim().parse() {
+        if is_count && let Ok(count) = text.parse() {
             return self.unless_doubtful(count, rules);
         }
-        let since = self.form.read(text, rules)? - DateTime::UNIX_EPOCH.naive_utc();
+        let time = self.form.read(text, rules)?;
+        if i128::from(time.nanosecond()) >= SECOND {
+            return Err(Mismatch::new("the field cannot hold a leap second"));
+        }
+        let since = time - DateTime::UNIX_EPOCH.naive_utc();
         let nanos = i128::from(since.num_seconds()) * SECOND + i128::from(since.subsec_nanos());
         if nanos % self.unit_nanos != 0 {
             return Err(Mismatch::new("the time has more digits than the field keeps"));
@@ -115,7 +122,8 @@ impl Time {
         };
         if is_doubtful && self.form != Form::OfDay {
             return Err(Mismatch::new(
-                "it is unclear what the number counts: say `spreadsheet` or `unix` with the option `dates`",
+                "it is unclear what the number means. With the option `dates`, say `spreadsheet` for its days, `ymd` for \
+                 the digits of a date, or `unix` if it counts the field's own unit, which is never the second",
             ));
         }
         Ok(count)
@@ -152,9 +160,13 @@ impl Form {
             && let Ok(days) = text.replace(',', ".").parse()
         {
             self.of_spreadsheet(days).ok_or_else(out_of_range)?
+        } else if self != Self::OfDay
+            && let Some(time) = spelling::compact_time(text)
+        {
+            time
         } else if text.parse::<f64>().is_ok() && spelling::compact_date(text, rules.dates).is_none() {
             return Err(Mismatch::new(
-                "expected a time, found a number: for days, say `spreadsheet` with the option `dates`",
+                "expected a time, found a number: write it as text, or say what it counts with the option `dates`",
             ));
         } else {
             let parts = spelling::split(text).ok_or_else(|| self.unreadable())?;
@@ -200,7 +212,9 @@ impl Form {
 /// Whether the date in a text has several readings, or is a bare number.
 pub(crate) fn is_doubtful_date(text: &str, rules: DateRules) -> bool {
     let text = text.trim();
-    text.parse().is_ok_and(f64::is_finite)
+    let should_have_fitted = rules.dates.is_some() && text.contains(|letter: char| letter.is_ascii_digit());
+    should_have_fitted
+        || text.parse().is_ok_and(f64::is_finite)
         || spelling::split(text).is_some_and(|parts| spelling::date(parts.date, rules.dates).is_err())
 }
 

@@ -66,7 +66,8 @@ impl Cell {
         let cell = match *data_type {
             DataType::Boolean => Self::Boolean(json.parse().ok()?),
             DataType::Int => Self::Int(text.parse().ok()?),
-            DataType::Long => Self::Long(text.parse().ok()?),
+            // JSON Schema takes `1.0` for an integer.
+            DataType::Long => Self::Long(text.strip_suffix(".0").unwrap_or(text).parse().ok()?),
             DataType::Float => Self::Float(text.parse().ok()?),
             DataType::Double => return double(text, string.is_some()),
             DataType::Decimal { precision: precision @ ..=DECIMAL_DIGITS_MAX, scale } => {
@@ -96,7 +97,7 @@ fn date(text: &str) -> Option<NaiveDate> {
         day: u32,
     }
     // JSON Schema lets any text pass as a date, and the parser would take `24-12-26` for the year 24.
-    text.parse().ok().filter(|_| text.find('-') == Some(4)).or_else(|| {
+    text.parse().ok().filter(|_| text.find(|letter: char| !letter.is_ascii_digit()) == Some(4)).or_else(|| {
         let Parts { year, month, day } = serde_json::from_str(text).ok()?;
         NaiveDate::from_ymd_opt(year.get(), month, day)
     })

@@ -39,8 +39,8 @@ pub(crate) struct Evolution<'a> {
 struct Alternative<'a> {
     steps: Vec<Step>,
     end: &'a DataType,
-    /// The short name of the last branch on the way.
-    branch_name: Option<&'a str>,
+    /// The full name of the type at its end, if that has one.
+    record_name: Option<&'a str>,
 }
 
 impl<'a> Evolution<'a> {
@@ -54,11 +54,13 @@ impl<'a> Evolution<'a> {
     }
 
     /// Widens and adds columns until each value of the field has one. Returns none if there is no room.
-    pub(crate) fn fit(&mut self, field: &str, data_type: &DataType, rules: Rules) -> Vec<Route> {
+    pub(crate) fn fit(&mut self, new: &DataField, rules: Rules) -> Vec<Route> {
+        let DataField { name: field, data_type, record_name, .. } = new;
         let mut alternatives = Vec::new();
-        Alternative { steps: Vec::new(), end: data_type, branch_name: None }.split(rules, &mut alternatives);
+        Alternative { steps: Vec::new(), end: data_type, record_name: record_name.as_deref() }
+            .split(rules, &mut alternatives);
         if alternatives.len() > ALTERNATIVES_MAX {
-            return self.fit(field, &with_unions_as_json(data_type), rules);
+            return self.fit(&DataField::new(field, with_unions_as_json(data_type)), rules);
         }
         let mut free = self.by_field.get(field).cloned().unwrap_or_default();
         if free.is_empty() && alternatives.len() > 1 {
@@ -86,6 +88,9 @@ impl<'a> Evolution<'a> {
                 known.get(&index).copied().or_else(|| self.add(field, alternative.suffix(), alternative.new_type()));
             routes.extend(position.map(|position| {
                 let column = &mut self.columns[position];
+                if let DataType::Record(_) = alternative.end {
+                    column.record_name = alternative.record_name.map(str::to_owned);
+                }
                 let fields = widen(&mut column.data_type, alternative.end, rules);
                 Route { position, column: column.name.clone(), steps: alternative.steps, fields }
             }));
@@ -118,7 +123,8 @@ impl<'a> Evolution<'a> {
         let numbered = (2..).map(|number| format!("{field}__{suffix}_{number}"));
         let mut names = [field.to_owned(), format!("{field}__{suffix}")].into_iter().chain(numbered);
         let name = names.find(|name| self.taken_names.insert(name.to_lowercase()))?;
-        self.columns.push(DataField { source: (name != field).then(|| field.to_owned()), name, data_type });
+        self.columns
+            .push(DataField { source: (name != field).then(|| field.to_owned()), ..DataField::new(name, data_type) });
         self.by_field.entry(field.to_owned()).or_default().push(position);
         Some(position)
     }
@@ -133,8 +139,8 @@ impl<'a> Alternative<'a> {
             DataType::Union(own) => {
                 let branches = Arc::<[Branch]>::from(&own[..]);
                 for (index, Branch { wrapper, data_type }) in own.iter().enumerate() {
-                    let branch_name = wrapper.as_ref().and_then(|name| name.rsplit('.').next());
-                    Self { branch_name, ..then(Step::Branch { branches: Arc::clone(&branches), index }, data_type) }
+                    let record_name = wrapper.as_deref();
+                    Self { record_name, ..then(Step::Branch { branches: Arc::clone(&branches), index }, data_type) }
                         .split(rules, all);
                 }
             }
@@ -162,18 +168,16 @@ impl<'a> Alternative<'a> {
             (Step::Branch { .. }, _) => Some(outer),
             _ => None,
         })?;
-        let suffix = column.source.as_ref().and_then(|field| column.name.strip_prefix(field)?.strip_prefix("__"));
-        let branch = suffix.filter(|suffix| *suffix != "record").zip(self.branch_name);
+        let has_same_name = column.record_name.as_deref().zip(self.record_name).map(|(old, new)| old == new);
+        let is_branch = column.source.is_some() || self.steps.iter().any(|step| matches!(step, Step::Branch { .. }));
         match (end, self.end) {
-            // Two branches may have one short name, and then the second column has a number.
-            (DataType::Record(_), DataType::Record(_)) if let Some((suffix, name)) = branch => suffix
-                .strip_prefix(name)
-                .filter(|rest| rest.is_empty() || rest.starts_with('_'))
-                .map(|rest| usize::MAX - rest.len()),
+            // Outside of unions, a record with another name is the same one, renamed.
+            (DataType::Record(_), DataType::Record(_)) if is_branch && has_same_name == Some(false) => None,
             (DataType::Record(old), DataType::Record(new)) => {
                 let names: HashSet<_> = old.iter().map(|field| &field.name).collect();
                 let shared = new.iter().filter(|field| names.contains(&field.name)).count();
-                Some(2 * shared + usize::from(shared == new.len()))
+                let by_name = if has_same_name == Some(true) { usize::MAX / 2 } else { 0 };
+                Some(by_name + 2 * shared + usize::from(shared == new.len()))
             }
             (old, new) if old == new => Some(2),
             (old, new) => match wider_number(old, new)? {
@@ -186,7 +190,7 @@ impl<'a> Alternative<'a> {
 
     fn suffix(&self) -> &'a str {
         match self.end {
-            DataType::Record(_) => self.branch_name.unwrap_or("record"),
+            DataType::Record(_) => self.record_name.and_then(|name| name.rsplit('.').next()).unwrap_or("record"),
             DataType::Boolean => "boolean",
             DataType::Int => "int",
             DataType::Long => "long",
@@ -210,9 +214,7 @@ fn widen(column: &mut DataType, end: &DataType, rules: Rules) -> Option<Routes> 
         (DataType::List(inner) | DataType::Map(inner), _) => widen(inner, end, rules),
         (DataType::Record(columns), DataType::Record(fields)) => {
             let mut evolution = Evolution::new(columns, RECORD_FIELDS_MAX, HashSet::new());
-            let routes = Routes::from_iter(
-                fields.iter().map(|it| (it.name.clone(), evolution.fit(&it.name, &it.data_type, rules))),
-            );
+            let routes = Routes::from_iter(fields.iter().map(|it| (it.name.clone(), evolution.fit(it, rules))));
             let is_plain = routes
                 .iter()
                 .all(|(name, own)| matches!(&own[..], [only] if only.column == *name && !only.changes_values()));

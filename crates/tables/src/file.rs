@@ -35,7 +35,7 @@ impl ParquetFile {
         prefix: &str,
         bytes_max: usize,
     ) -> Result<Self, ParquetError> {
-        let prefixed = |(name, data_type)| DataField { name: format!("{prefix}{name}"), source: None, data_type };
+        let prefixed = |(name, data_type)| DataField::new(format!("{prefix}{name}"), data_type);
         let all = [&HEAD.map(prefixed)[..], fields, &TAIL.map(prefixed)].concat();
         let (columns, schema) = Columns::new(all.iter().map(|it| (it.name.as_str(), &it.data_type)))?;
         let properties = WriterProperties::builder().set_compression(Compression::SNAPPY).build();

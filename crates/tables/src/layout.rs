@@ -154,22 +154,21 @@ impl Layout {
     /// Makes room for the key and the value of a row, and gives each member its columns.
     pub(crate) fn place<'a>(&mut self, row: &Row<'a>) -> PlacedRow<'a> {
         let origin = |decoded: &Decoded, part| Origin { schema_id: decoded.schema_id, record: decoded.record, part };
-        let named = |field: &'a DataField| (field.name.as_str(), &field.data_type);
         let mut placed = PlacedRow::default();
         if let Some((key, data_type)) = row.decoded_key {
             let name = self.key_column.clone();
             let member = JsonMember { name: name.clone().into(), json: key.json.trim_ascii() };
-            placed.members = self.place_by_schema(origin(key, Part::Key), [(name.as_str(), data_type)], vec![member]);
+            placed.members = self.place_by_schema(
+                origin(key, Part::Key),
+                || vec![DataField::new(name, data_type.clone())],
+                vec![member],
+            );
         }
         let Some(mut members) = row.content.members() else { return placed };
         placed.is_object = true;
         match row.content {
             Content::Decoded(value, DataType::Record(fields)) => {
-                placed.members.extend(self.place_by_schema(
-                    origin(value, Part::Value),
-                    fields.iter().map(named),
-                    members,
-                ));
+                placed.members.extend(self.place_by_schema(origin(value, Part::Value), || fields.clone(), members));
                 return placed;
             }
             Content::Decoded(value, DataType::Union(branches))
@@ -179,7 +178,7 @@ impl Layout {
                 let inner = json_members(chosen.json).unwrap_or_default();
                 placed.members.extend(self.place_by_schema(
                     origin(value, Part::Branch(chosen.index)),
-                    fields.iter().map(named),
+                    || fields.clone(),
                     inner,
                 ));
                 // The column of the wrapper tells which branch a row has.
@@ -193,10 +192,10 @@ impl Layout {
         placed
     }
 
-    fn place_by_schema<'a, 'f>(
+    fn place_by_schema<'a>(
         &mut self,
         origin: Origin,
-        fields: impl IntoIterator<Item = (&'f str, &'f DataType)> + Clone,
+        fields: impl FnOnce() -> Vec<DataField>,
         members: Vec<JsonMember<'a>>,
     ) -> Vec<Placed<'a>> {
         for JsonMember { name, json } in &members {
@@ -206,7 +205,7 @@ impl Layout {
                 self.schemas.clear();
             }
         }
-        let routes = self.schemas.remove(&origin).unwrap_or_else(|| self.fit(fields));
+        let routes = self.schemas.remove(&origin).unwrap_or_else(|| self.fit(&fields()));
         let place = |member: JsonMember<'a>| {
             let Some(own) = routes.get(&*member.name) else { return self.place_by_value(member) };
             let mut has_rest = own.is_empty() && member.json != "null";
@@ -223,8 +222,8 @@ impl Layout {
         placed
     }
 
-    fn fit<'f>(&mut self, fields: impl IntoIterator<Item = (&'f str, &'f DataType)> + Clone) -> Routes {
-        for (name, _) in fields.clone() {
+    fn fit(&mut self, fields: &[DataField]) -> Routes {
+        for DataField { name, .. } in fields {
             if let Some(&position) = self.positions.get(name) {
                 self.settle_column(position);
                 self.samples[position] = None;
@@ -233,10 +232,10 @@ impl Layout {
         let before = self.columns.clone();
         let mut evolution = Evolution::new(&mut self.columns, COLUMNS_MAX, self.taken_names.clone());
         let mut routes = Routes::new();
-        for (name, data_type) in fields.into_iter().filter(|(name, _)| (1..=NAME_BYTES_MAX).contains(&name.len())) {
+        for field @ DataField { name, .. } in fields.iter().filter(|it| (1..=NAME_BYTES_MAX).contains(&it.name.len())) {
             let rules =
                 Rules { times_of_day: self.times_of_day, has_large_integers: self.large_integers.contains(name) };
-            routes.insert(name.to_owned(), evolution.fit(name, data_type, rules));
+            routes.insert(name.clone(), evolution.fit(field, rules));
         }
         self.has_grown |= self.columns != before;
         self.index_new_columns();
@@ -307,7 +306,7 @@ impl Layout {
         let position = self.columns.len();
         let has_room = position < COLUMNS_MAX && (1..=NAME_BYTES_MAX).contains(&name.len());
         (has_room && self.taken_names.insert(name.to_lowercase())).then_some(())?;
-        self.columns.push(DataField { name: name.to_owned(), source: None, data_type: data_type.clone() });
+        self.columns.push(DataField::new(name, data_type.clone()));
         self.samples.push(Some(Sample::default()));
         self.positions.insert(name.to_owned(), position);
         self.has_grown = true;

@@ -115,7 +115,7 @@ fn a_large_integer_is_never_in_a_column_of_doubles() {
 
 #[test]
 fn nested_values_keep_their_nulls_and_empty_lists() {
-    let field = |name: &str, data_type| DataField { name: name.to_owned(), source: None, data_type };
+    let field = |name: &str, data_type| DataField::new(name, data_type);
     let item = DataType::Record(vec![field("n", DataType::Int), field("m", DataType::List(DataType::Text.into()))]);
     let fields = vec![field("items", DataType::List(item.into())), field("sums", DataType::Map(DataType::Long.into()))];
     let decoded = [
@@ -197,8 +197,7 @@ fn a_folder_of_format_1_goes_on() {
 
 #[test]
 fn a_type_that_its_column_cannot_hold_gets_a_column_beside_it() {
-    let record =
-        |name: &str, data_type| DataType::Record(vec![DataField { name: name.to_owned(), source: None, data_type }]);
+    let record = |name: &str, data_type| DataType::Record(vec![DataField::new(name, data_type)]);
     let either =
         DataType::Union([DataType::Text, DataType::Long].map(|data_type| Branch { wrapper: None, data_type }).into());
     let folder = tempfile::tempdir().unwrap();
@@ -217,8 +216,7 @@ fn a_type_that_its_column_cannot_hold_gets_a_column_beside_it() {
 
 #[test]
 fn a_decimal_with_more_digits_stays_in_its_column() {
-    let record =
-        |name: &str, data_type| DataType::Record(vec![DataField { name: name.to_owned(), source: None, data_type }]);
+    let record = |name: &str, data_type| DataType::Record(vec![DataField::new(name, data_type)]);
     let folder = tempfile::tempdir().unwrap();
     for (precision, scale, amount) in [(10, 2, "10.50"), (12, 2, "1234567890.25"), (6, 4, "1.2345")] {
         let data_type = record("after", record("amount", DataType::Decimal { precision, scale }));

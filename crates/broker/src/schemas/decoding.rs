@@ -11,7 +11,7 @@ use liftbridge_schemas::{
     Decoded, DecodedMessage, Decoder, KEY_ID_HEADER, KeyDecoder, LookupAnswer, Part, SchemaLookup, VALUE_ID_HEADER,
     ValidateError,
 };
-use liftbridge_types::SchemaName;
+use liftbridge_types::{SchemaName, SchemaSettings};
 use tokio::time::Instant;
 
 use super::lookups::{Freshness, Lookups, NAMES_MAX, TIMEOUT};
@@ -39,7 +39,12 @@ impl SchemaCalls<'_> {
         may_read: impl Fn(&str) -> bool + Send + Sync + 'static,
     ) -> Decoding {
         let rules = self.node.replicas.streams.get(stream).and_then(|it| it.schemas.clone());
-        let decoder = Decoder::new(rules.as_ref().and_then(|rules| rules.value.clone()));
+        let mut decoder = Decoder::new(rules.as_ref().and_then(|rules| rules.value.clone()));
+        if self.is_outside()
+            && let Some(checks) = self.checks_of(request, stream)
+        {
+            decoder = decoder.in_context_of(&SchemaSettings::of(&checks).value.subject);
+        }
         let mut decoding = Decoding {
             keys: KeyDecoder::new(stream, rules.and_then(|rules| rules.key.clone()), &decoder),
             decoder,

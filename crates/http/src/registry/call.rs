@@ -232,3 +232,9 @@ pub(super) fn version_named(text: &str) -> Answered<Option<u32>> {
         _ => Err(Code::BadVersion.because("a version is a number from 1, or `latest`").into()),
     }
 }
+
+/// For the calls that still know a subject when all its versions are deleted.
+pub(super) fn latest_version(view: &View, subject: &str, deleted: Deleted) -> Result<Entry, RegistryError> {
+    view.version(subject, None, Deleted::Included)?;
+    view.version(subject, None, deleted).map_err(|_| Code::NoVersion.because("all versions of the subject are deleted"))
+}

@@ -8,7 +8,7 @@ use liftbridge_schemas::{Code, Deleted, Entry, RegistryError, View};
 use liftbridge_types::SchemaName;
 use serde_json::{Value, json};
 
-use super::call::{Call, json_of_schema, json_of_version, version_named};
+use super::call::{Call, json_of_schema, json_of_version, latest_version, version_named};
 use super::{Answer, Answered, Failure, no_such_call};
 
 /// The most bytes of schemas in one list.
@@ -153,7 +153,11 @@ pub(super) async fn version(call: &Call, subject: &str, version: &str, part: Opt
     let view = call.view(Some(subject)).await?;
     let deleted = call.deleted_by("deleted");
     if part == Some("referencedby") {
-        let entry = view.version(subject, version, if version.is_some() { Deleted::Included } else { deleted })?;
+        let entry = if version.is_some() {
+            view.version(subject, version, Deleted::Included)?
+        } else {
+            latest_version(&view, subject, deleted)?
+        };
         return Ok(Answer::Json(call.page(view.referenced_by(&entry, deleted).into_iter()).collect()));
     }
     let entry = view.version(subject, version, deleted)?;

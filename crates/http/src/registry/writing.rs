@@ -1,11 +1,11 @@
 //! The calls that change the registry, and the questions about its settings.
 
 use liftbridge_schemas::confluent::ConfigJson;
-use liftbridge_schemas::{Change, Code, Deleted, Mode, Outcome, RegistryError};
+use liftbridge_schemas::{Change, Code, Mode, Outcome, RegistryError};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::call::{Call, json_of_version, version_named};
+use super::call::{Call, json_of_version, latest_version, version_named};
 use super::{Answered, no_such_call};
 
 #[derive(Deserialize)]
@@ -27,9 +27,7 @@ pub(super) async fn delete(call: &Call, subject: &str, named: Option<&str>) -> A
     let version = match named.map(version_named).transpose()? {
         Some(None) => {
             let view = call.view(Some(subject)).await?;
-            view.version(subject, None, Deleted::Included)?;
-            let latest = view.version(subject, None, call.deleted_by("permanent"));
-            Some(latest.map_err(|_| Code::NoVersion.because("all versions of the subject are deleted"))?.at.version)
+            Some(latest_version(&view, subject, call.deleted_by("permanent"))?.at.version)
         }
         version => version.flatten(),
     };

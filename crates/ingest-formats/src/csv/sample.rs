@@ -45,7 +45,7 @@ impl<'a> Sample<'a> {
         (regular_rows(best) > regular_rows(dialect.delimiter)).then_some(best)
     }
 
-    /// The position of the first row with the most known names. Unless it has only such names, the rows above it must
+    /// The position of the first row with the most known names. Unless they are its majority, the rows above it must
     /// be comments or have fewer values. Otherwise they may be data, and the names may be values.
     pub(super) fn header_with(
         self,
@@ -62,8 +62,8 @@ impl<'a> Sample<'a> {
             && let Some(row) = take_row(&mut rest, Dialect { delimiter, has_quoting })
         {
             let known = count_known(&row);
-            let has_only_known = known > 1 && known == filled(&row);
-            if known > known_max && (has_only_known || filled(&row) > filled_max) {
+            let is_mostly_known = known > 1 && 2 * known > filled(&row);
+            if known > known_max && (is_mostly_known || filled(&row) > filled_max) {
                 known_max = known;
                 header = Some(position);
             }

@@ -1,7 +1,7 @@
 //! The data type of an Avro schema.
 
 use super::{Avro, Logical, Shape, Type, TypeId};
-use crate::data_type::{Branch, DataType, TypeWalk};
+use crate::data_type::{Branch, DataField, DataType, TypeWalk};
 
 impl Avro {
     pub(crate) fn data_type(&self) -> DataType {
@@ -32,9 +32,27 @@ impl Avro {
                     data_type: self.data_type_of(*branch, walk),
                 }))
             }
-            (Shape::Record(record), _) => DataType::record(
-                record.fields.iter().map(|field| (walk.name(&field.name), self.data_type_of(field.type_id, walk))),
-            ),
+            (Shape::Record(record), _) if record.fields.is_empty() => DataType::Json,
+            (Shape::Record(record), _) => {
+                DataType::Record(Vec::from_iter(record.fields.iter().map(|field| DataField {
+                    record_name: self.record_name(field.type_id).map(|name| walk.name(name).to_owned()),
+                    ..DataField::new(walk.name(&field.name), self.data_type_of(field.type_id, walk))
+                })))
+            }
         })
+    }
+
+    fn record_name(&self, id: TypeId) -> Option<&str> {
+        let is_null = |id: TypeId| matches!(self.types[id].shape, Shape::Null);
+        match &self.types[id].shape {
+            Shape::Record(_) => Some(&self.types[id].name),
+            Shape::Array(inner) | Shape::Map(inner) => self.record_name(*inner),
+            Shape::Union(branches) => match branches[..] {
+                [only] => self.record_name(only),
+                [null, only] | [only, null] if is_null(null) => self.record_name(only),
+                _ => None,
+            },
+            _ => None,
+        }
     }
 }

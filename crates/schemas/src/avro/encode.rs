@@ -122,8 +122,9 @@ impl Writer<'_> {
             && !rules.is_csv
             && let (Some(Logical::Time(_)), Cell::Text(text)) = (logical, cell)
         {
-            self.loss.respelled_dates +=
-                usize::from(!matches!(text.as_bytes(), [_, _, _, _, b'-', ..] | [_, _, b':', ..]));
+            let is_strict = matches!(text.as_bytes(), [_, _, _, _, b'-', _, _, b'-', _, _, ..] | [_, _, b':', ..])
+                && !text.contains(['M', 'm']);
+            self.loss.respelled_dates += usize::from(!is_strict);
         }
         match &own.shape {
             Shape::Boolean => self.bytes.push(rules.flag(cell)?.into()),

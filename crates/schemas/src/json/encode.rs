@@ -74,7 +74,7 @@ impl ValueSchemas<'_> {
                         cell.write(json)
                     }
                     Ok(time) => write_json(&form.text(time), json),
-                    // `format` is only a note. A text that is no date, or an ISO time without an offset, stays as it is.
+                    // `format` is only a note. So a text that is no date, or lacks an offset, stays as it is.
                     Err(_) if !is_doubtful_date(text, rules.dates) => cell.write(json),
                     Err(mismatch) => return Err(mismatch),
                 }

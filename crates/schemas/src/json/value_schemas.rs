@@ -53,6 +53,18 @@ impl<'a> ValueSchemas<'a> {
         Self::of(Vec::from_iter(self.paid_nodes().filter_map(|node| node.get("items"))), self.budget)
     }
 
+    /// What it says about each member of an object that has no fixed names.
+    fn map_value(&self) -> Option<Self> {
+        if self.keyword("properties").or(self.keyword("patternProperties")).is_some() {
+            return None;
+        }
+        let value = Self::of(
+            Vec::from_iter(self.paid_nodes().filter_map(|node| node.get("additionalProperties"))),
+            self.budget,
+        );
+        (![Types::ALL, Types::NONE].contains(&value.types)).then_some(value)
+    }
+
     /// The kind of time that a string is, if all schemas of strings say the same.
     pub(super) fn time_form(&self) -> Option<Form> {
         let format = self.keyword("format")?;
@@ -83,6 +95,12 @@ impl<'a> ValueSchemas<'a> {
                     None => DataType::Text,
                 }),
                 Types::ARRAY => Some(DataType::List(self.item().data_type(named_types, walk).into())),
+                Types::OBJECT
+                    if named_types == NamedTypes::Decoded
+                        && let Some(value) = self.map_value() =>
+                {
+                    Some(DataType::Map(value.data_type(named_types, walk).into()))
+                }
                 Types::OBJECT => {
                     let names = BTreeSet::from_iter(properties().flat_map(Node::members).map(|(name, _)| name));
                     Some(DataType::record(

@@ -93,9 +93,9 @@ impl<'a> Outline<'a> {
     }
 }
 
-/// Whether a text comes from [`Outline::with_nested_first`], and so has another order than its file.
-pub(crate) fn was_reordered(text: &str) -> bool {
-    text.trim_end().ends_with(MOVED_NOTE)
+/// `false` if the registry counts the nested messages of a text in another order than its author has written them.
+pub(crate) fn has_own_order(text: &str) -> bool {
+    !text.trim_end().ends_with(MOVED_NOTE) && !is_foreign(text)
 }
 
 /// Marks a text whose messages exist already. Each client must go on reading it as before, so nothing moves.

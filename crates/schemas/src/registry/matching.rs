@@ -11,7 +11,7 @@ use crate::hashes::TextHashes;
 use crate::limits::VERSIONS_STEPS_MAX;
 use crate::message_indexes::{ambiguous_messages, have_same_indexes};
 use crate::protobuf::ClientLibrary;
-use crate::protobuf::outline::{is_foreign, was_reordered};
+use crate::protobuf::outline::{has_own_order, is_foreign};
 use crate::schema::Schema;
 
 /// The steps to compare one byte of metadata or rules.
@@ -30,11 +30,37 @@ impl Registry {
     pub(super) fn version_with(&self, asked: &Registration, candidate: &Candidate, deleted: Deleted) -> Option<Entry> {
         let search = Search { registry: self, asked, candidate, deleted };
         let same = search.same_schema(|stored| have_same_indexes(stored, &candidate.stored.definition));
-        if same.is_some() || asked.library != ClientLibrary::Go || asked.imported.is_some() {
+        if same.is_some() || asked.imported.is_some() {
             return same;
         }
+        // Serializers register an imported file under its path. No message uses the indexes of such a version.
+        if asked.is_for_an_imported_file() {
+            return search.same_but_for_maps(|_| true);
+        }
+        if asked.library != ClientLibrary::Go {
+            return None;
+        }
         // Go prints all fields before the nested messages, so only another version can tell the order in its file.
-        search.same_but_for_maps(|stored| !was_reordered(&stored.text) && ambiguous_messages(stored).is_empty())
+        search
+            .same_but_for_maps(|stored| ambiguous_messages(stored).is_empty())
+            .filter(|entry| has_own_order(&entry.schema.definition.text))
+    }
+
+    /// The same for a registration. A Protobuf file whose author has moved its maps gets a version of its own, from
+    /// which Go learns the new order.
+    pub(super) fn version_to_reuse(&self, asked: &Registration, candidate: &Candidate) -> Option<Entry> {
+        let found = self.version_with(asked, candidate, Deleted::Excluded)?;
+        let own = &candidate.stored.definition;
+        let has_same_order = |stored: &SchemaDefinition| has_own_order(&stored.text) == has_own_order(&own.text);
+        if has_same_order(&found.schema.definition)
+            || asked.normalizes
+            || asked.is_for_an_imported_file()
+            || self.check_writable(Some(&asked.subject)).is_err()
+        {
+            return Some(found);
+        }
+        Search { registry: self, asked, candidate, deleted: Deleted::Excluded }
+            .same_schema(|stored| has_same_order(stored) && have_same_indexes(stored, own))
     }
 
     /// The version that an earlier release or another registry has stored for both spellings of a Protobuf file.

@@ -14,7 +14,7 @@ use crate::comparison::Policy;
 use crate::limits::VERSIONS_STEPS_MAX;
 use crate::message_indexes::have_same_indexes;
 use crate::protobuf::ClientLibrary;
-use crate::protobuf::outline::{is_foreign, was_reordered};
+use crate::protobuf::outline::{has_own_order, is_foreign};
 use crate::schema::Schema;
 
 /// The most conflicts that an answer names.
@@ -42,6 +42,10 @@ pub struct Registration {
 }
 
 impl Registration {
+    pub(super) fn is_for_an_imported_file(&self) -> bool {
+        self.subject.rsplit_once('.').is_some_and(|(_, ending)| ending == "proto")
+    }
+
     /// A request without any options.
     pub fn new(subject: impl Into<String>, definition: SchemaDefinition) -> Self {
         Self {
@@ -150,10 +154,7 @@ impl Registry {
         // A repeated request gets the same answer and writes nothing, also in a read-only registry.
         let present = match asked.imported {
             Some(Imported { version: Some(version), .. }) => self.entry(&SubjectVersion::new(subject, version)),
-            // A file whose author has moved its nested messages up gets a version, from which Go learns their order.
-            _ => self
-                .version_with(asked, &candidate, Deleted::Excluded)
-                .filter(|entry| asked.normalizes || has_own_order(&entry.schema) || !has_own_order(&candidate.stored)),
+            _ => self.version_to_reuse(asked, &candidate),
         };
         let is_wanted = |entry: &Entry| {
             asked.imported.is_none_or(|own| (own.id, candidate.stored.same) == (entry.schema.id, entry.schema.same))
@@ -192,14 +193,19 @@ impl Registry {
         ))
     }
 
-    /// Checks the references and the compatibility of a new version, and returns its id.
-    fn check_new(&self, asked: &Registration, candidate: &Candidate) -> Result<i32, RegistryError> {
-        let stored = &candidate.stored;
+    pub(super) fn check_valid_as_new(&self, candidate: &Candidate) -> Result<(), RegistryError> {
         candidate.schema.check_as_new()?;
-        let mut targets = stored.definition.references.iter().filter_map(|it| self.entry(&it.target));
+        let mut targets = candidate.stored.definition.references.iter().filter_map(|it| self.entry(&it.target));
         if let Some(Entry { at, .. }) = targets.find(|it| it.is_deleted) {
             return Err(Code::BadSchema.because(format_args!("the reference {at} is deleted")));
         }
+        Ok(())
+    }
+
+    /// Checks the references and the compatibility of a new version, and returns its id.
+    fn check_new(&self, asked: &Registration, candidate: &Candidate) -> Result<i32, RegistryError> {
+        let stored = &candidate.stored;
+        self.check_valid_as_new(candidate)?;
         let conflicts = self.conflicts(&asked.subject, candidate, None)?;
         if !conflicts.is_empty() {
             return Err(Code::Incompatible.because(conflicts.join("; ")));
@@ -217,7 +223,7 @@ impl Registry {
         let is_same = |id: &i32| {
             self.schemas.get(id).is_some_and(|it| {
                 have_same_indexes(&it.definition, &stored.definition)
-                    && has_own_order(it) == has_own_order(stored)
+                    && has_own_order(&it.definition.text) == has_own_order(&stored.definition.text)
                     && !is_foreign(&it.definition.text)
             })
         };
@@ -246,11 +252,6 @@ impl Registry {
     pub(super) fn hash_of(&self, id: i32) -> Option<Hash> {
         self.schemas.get(&id).map(|stored| stored.same).or(self.retired.get(&id).copied())
     }
-}
-
-/// `false` for a Protobuf file whose nested messages the registry counts in another order than its author wrote.
-fn has_own_order(stored: &Stored) -> bool {
-    !was_reordered(&stored.definition.text) && !is_foreign(&stored.definition.text)
 }
 
 fn too_many_versions(limit: impl std::fmt::Display) -> RegistryError {

@@ -140,13 +140,13 @@ impl Registry {
         subject: &Option<String>,
         config: Option<Config>,
     ) -> Result<Decision, RegistryError> {
+        self.check_writable(subject.as_deref())?;
         let before = self.configs.get(subject).cloned();
         let after =
             config.map(|config| config.or(before.clone().unwrap_or_default())).filter(|it| *it != Config::default());
         if after == before {
             return Ok(Decision::default());
         }
-        self.check_writable(subject.as_deref())?;
         Ok(Decision::of([RecordContent::Config(subject.clone(), after)], Outcome::Done))
     }
 

@@ -207,7 +207,7 @@ impl View {
         if only.is_none() && self.registry.version_with(asked, &candidate, Deleted::Excluded).is_some() {
             return Ok(Vec::new());
         }
-        candidate.schema.check_as_new()?;
+        self.registry.check_valid_as_new(&candidate)?;
         self.registry.conflicts(&asked.subject, &candidate, only)
     }
 

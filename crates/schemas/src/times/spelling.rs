@@ -1,6 +1,6 @@
 //! Dates and times as people and spreadsheets write them.
 
-use chrono::{Datelike, Month, NaiveDate, NaiveTime, Weekday};
+use chrono::{Datelike, Month, NaiveDate, NaiveDateTime, NaiveTime, Weekday};
 
 use crate::mismatch::Mismatch;
 
@@ -132,6 +132,18 @@ pub(super) fn compact_date(text: &str, dates: Option<Dates>) -> Option<NaiveDate
     let readings = as_told.into_iter().chain([[&text[..4], &text[4..6], &text[6..]]]);
     // Other years come from digits in another order.
     readings.filter_map(calendar_date).find(|date| (1900..2200).contains(&date.year()))
+}
+
+/// A time such as `20261224103000.5` or `20261224T1030`.
+pub(super) fn compact_time(text: &str) -> Option<NaiveDateTime> {
+    let (date, clock) = text.split_at_checked(8)?;
+    let clock = clock.strip_prefix('T').unwrap_or(clock);
+    let format = match clock.split('.').next()?.len() {
+        4 => "%H%M",
+        6 => "%H%M%S%.f",
+        _ => return None,
+    };
+    Some(compact_date(date, None)?.and_time(NaiveTime::parse_from_str(clock, format).ok()?))
 }
 
 fn calendar_date([year, month, day]: [&str; 3]) -> Option<NaiveDate> {

@@ -57,6 +57,9 @@ pub(super) async fn run(source: Registry<'_>, target: Registry<'_>, output: &mut
         lost_guid_count: 0,
     };
     let versions = in_order_of_references(copy.read().await?);
+    if copy.last_id == 0 {
+        warn("the source has no schemas");
+    }
     // The messages of a version that is not copied would be decoded with the schema that gets its id.
     let reserved = target.reserve_ids(copy.last_id).await;
     copy.write(&versions).await?;
@@ -158,11 +161,18 @@ impl Copying<'_> {
     }
 
     async fn copy_configs(&mut self, subjects: &BTreeSet<&str>) -> Result<(), Failure> {
-        let mut checks_by_default = true;
+        let mut defaults = ConfigJson::default();
+        let is_import = matches!(self.source, Registry::Other(_));
         for subject in [None].into_iter().chain(subjects.iter().copied().map(Some)) {
             let owner = printable(subject.unwrap_or("the registry"));
             let mut config = self.source.config(subject).await?;
-            checks_by_default &= subject.is_some() || !config.checks_nothing();
+            if subject.is_none() {
+                defaults.clone_from(&config);
+            } else if !is_import && config != ConfigJson::default() {
+                // In Confluent's registry, a subject with any setting no longer goes by the default level.
+                config.compatibility_level =
+                    config.compatibility_level.or_else(|| defaults.compatibility_level.clone());
+            }
             for name in config.take_unsupported() {
                 self.skip(
                     format_args!("`{name}` of {owner}"),
@@ -172,7 +182,7 @@ impl Copying<'_> {
             if config == ConfigJson::default() || config == self.target.config(subject).await? {
                 continue;
             }
-            if checks_by_default && config.checks_nothing() {
+            if is_import && !defaults.checks_nothing() && config.checks_nothing() {
                 warn(&format!(
                     "`{owner}` gets the level NONE, so any schema will pass. Apicurio 2 also reports that for a subject \
                      that goes by the default: if so, run `schemas config {owner} --unset`"

@@ -6,6 +6,7 @@ import { element, note } from "./dom.js";
 const PAIRS_MAX = 4_000_000;
 /** How many unchanged lines are shown around a change. */
 const CONTEXT_LINES = 5;
+const TONES = { " ": null, "-": "bad", "+": "good" };
 
 /** @typedef {{mark: " " | "-" | "+", text: string}} Line */
 
@@ -59,7 +60,7 @@ export function difference(before, after) {
     lines.slice(Math.max(0, at - CONTEXT_LINES), at + CONTEXT_LINES + 1).some((line) => line.mark !== " ");
   const shown = element("pre", { tabindex: 0, role: "region", "aria-label": "Difference" });
   lines.forEach(({ mark, text }, at) => {
-    if (isShown(at)) shown.append(element("span", { class: { "-": "bad", "+": "good" }[mark] }, `${mark} ${text}\n`));
+    if (isShown(at)) shown.append(element("span", { class: TONES[mark] }, `${mark} ${text}\n`));
     else if (at === 0 || isShown(at - 1)) shown.append("  …\n");
   });
   return shown;

@@ -39,9 +39,11 @@ export async function schema({ parameters }) {
   const { subject } = parameters;
   return [
     element("h1", {}, parameters.subject ?? `Schema ${id}`),
-    note(`Id ${id}, ${type}${level ? `, compatibility ${level}` : ""}`),
+    note(`Id ${id}, ${type}${level ? `, compatibility ${level}` : ""}${subject ? `, version ${versions[0]?.version}` : ""}`),
     element("pre", { tabindex: 0, role: "region", "aria-label": "Schema" }, laidOut(text)),
     subject && [row(button("New version", () => offer("New version", subject, shown))), await comparison(parameters, shown)],
+    shown.metadata && [heading("Metadata"), element("pre", { tabindex: 0 }, indented(shown.metadata))],
+    shown.rules && [heading("Rules"), element("pre", { tabindex: 0 }, indented(shown.rules))],
     versions.length > 0 && table("Versions", [VERSION], versions),
     references.length > 0 && [
       heading("References"),
@@ -83,7 +85,10 @@ async function comparison(parameters, shown) {
   ];
 }
 
-/** Opens the form that registers a schema. @param {string} title @param {string} subject */
+/**
+ * Opens the form that registers a schema.
+ * @param {string} title @param {string} subject @param {{type?: string, text?: string, references?: any[]}} start
+ */
 function offer(title, subject, { type = "AVRO", text = "", references = [] } = {}) {
   const register = async (/** @type {Record<string, string>} */ values) => {
     const lines = values.references.split(/\r?\n/).filter((line) => line.trim());

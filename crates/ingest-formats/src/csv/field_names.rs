@@ -40,7 +40,7 @@ mod tests {
         for above in
             ["", "Customer\n\n", "Customer,Acme\n", "Orders of 2026,\n", "# Exported by Ada, on 14 March, at noon\n"]
         {
-            let rows = texts(&options, &format!("{above}Order ID,CUSTOMER\n7,Bo\n"));
+            let rows = texts(&options, format!("{above}Order ID,CUSTOMER\n7,Bo\n"));
             assert_eq!(rows, [r#"{"order_id":7,"customer":"Bo"}"#], "{above}");
         }
         assert_eq!(texts(&options, "Customer,customer\nAl,Bo\n"), [r#"{"Customer":"Al","customer":"Bo"}"#]);

@@ -227,7 +227,12 @@ fn a_version_stays_while_another_one_refers_to_it() {
     registry.put("a", definition(Avro, "{'type':'fixed','name':'F','size':1}")).unwrap();
     assert_eq!(registry.put("j", referring(definition(Json, "{}"), "a", 1)), Err(Code::BadSchema));
     assert_eq!([0, 1].map(|version| registry.put("b", referring(avro("F"), "a", version))), [Ok((2, 1)); 2]);
-    assert_eq!(registry.view().referenced_by(&registry.view().version("a", None, Deleted::Excluded).unwrap(), Deleted::Excluded), [2]);
+    assert_eq!(
+        registry
+            .view()
+            .referenced_by(&registry.view().version("a", None, Deleted::Excluded).unwrap(), Deleted::Excluded),
+        [2]
+    );
     assert_eq!(registry.delete("a", None, false), Err(Code::Referenced));
     for subject in ["b", "a"] {
         registry.delete(subject, None, false).unwrap();

@@ -189,3 +189,16 @@ def test_each_stream_goes_by_the_context_of_its_subject(start_server, with_conte
     for number, context in enumerate(["", ":.prod:", ":.test:", ""]):
         create_checked(server, f"orders-{number}", "full", "--schema-subject", f"{context}orders-value")
         assert_goes_by_context(server, f"orders-{number}", context)
+
+
+def test_values_and_keys_keep_their_contexts_without_a_check(start_server, cleanup):
+    registry = StandIn()
+    for context, field in [("", "age"), (":.prod:", "cents"), (":.test:", "id")]:
+        registry.add(f"{context}orders-key", 1, record("Order", **{field: "int"}))
+    server = start_server({"schemas.registry": serve(cleanup, registry)})
+    subjects = ["--schema-subject", ":.prod:%-value", "--schema-key-subject", ":.test:%-key"]
+    create_checked(server, "orders", "off", *subjects)
+    five = framed(1, b"\x0a").decode()
+    message = json.dumps({"key": five, "value": five}).encode()
+    assert curl(f"{server.url}/v1/streams/orders/publish/json?as=messages", message)[0] == 200
+    assert [(it["key_json"], it["json"]) for it in decoded(server, "orders")] == [({"id": 5}, {"cents": 5})]

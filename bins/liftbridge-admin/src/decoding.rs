@@ -52,8 +52,10 @@ impl Decoding {
         let checks = checks_of(client, stream).await?;
         let values = Decoder::new(checks.as_ref().and_then(|it| PartRule::of_values(stream, &it.value)).map(Arc::new));
         let values = values.in_context_of(checks.as_ref().map_or("", |it| &it.value.subject));
+        let subjects = checks.iter().flat_map(|it| [&it.key.subject, &it.value.subject]);
+        let of_keys = subjects.fold(Decoder::default(), |decoder, subject| decoder.in_context_of(subject));
         let keys =
-            KeyDecoder::new(stream, checks.and_then(|it| PartRule::of_keys(stream, &it.key)).map(Arc::new), &values);
+            KeyDecoder::new(stream, checks.and_then(|it| PartRule::of_keys(stream, &it.key)).map(Arc::new), &of_keys);
         Ok(Self { values, keys, schemas: KnownSchemas::new(client) })
     }
 

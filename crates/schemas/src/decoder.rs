@@ -50,12 +50,12 @@ pub struct KeyDecoder {
 }
 
 impl KeyDecoder {
-    /// For a stream with this rule for keys, and this decoder of values.
-    pub fn new(stream: &str, rule: Option<Arc<PartRule>>, values: &Decoder) -> Self {
+    /// For a stream with this rule for keys. Without a rule, the keys have the context of `unchecked`.
+    pub fn new(stream: &str, rule: Option<Arc<PartRule>>, unchecked: &Decoder) -> Self {
         if rule.is_some() {
             return Self { decoder: Decoder::new(rule), usual_subject: None };
         }
-        let context = values.context.clone();
+        let context = unchecked.context.clone();
         let prefix = context.as_ref().map(|context| format!(":{context}:")).unwrap_or_default();
         Self {
             decoder: Decoder { plain: None, context },

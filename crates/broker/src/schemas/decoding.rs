@@ -40,13 +40,16 @@ impl SchemaCalls<'_> {
     ) -> Decoding {
         let rules = self.node.replicas.streams.get(stream).and_then(|it| it.schemas.clone());
         let mut decoder = Decoder::new(rules.as_ref().and_then(|rules| rules.value.clone()));
+        let mut of_keys = Decoder::default();
         if self.is_outside()
             && let Some(checks) = self.checks_of(request, stream)
         {
-            decoder = decoder.in_context_of(&SchemaSettings::of(&checks).value.subject);
+            let SchemaSettings { value, key, .. } = SchemaSettings::of(&checks);
+            decoder = decoder.in_context_of(&value.subject);
+            of_keys = of_keys.in_context_of(&key.subject).in_context_of(&value.subject);
         }
         let mut decoding = Decoding {
-            keys: KeyDecoder::new(stream, rules.and_then(|rules| rules.key.clone()), &decoder),
+            keys: KeyDecoder::new(stream, rules.and_then(|rules| rules.key.clone()), &of_keys),
             decoder,
             lookups: Lookups::new(self.broker, request.owner(), Freshness::ThisRequest),
             message_count: records.len(),

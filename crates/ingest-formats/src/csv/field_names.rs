@@ -43,6 +43,7 @@ mod tests {
             let rows = texts(&options, format!("{above}Order ID,CUSTOMER\n7,Bo\n"));
             assert_eq!(rows, [r#"{"order_id":7,"customer":"Bo"}"#], "{above}");
         }
+        assert_eq!(texts(&options, "order_id,name\n7,Bo\norder_id,customer\n").len(), 2);
         assert_eq!(texts(&options, "Customer,customer\nAl,Bo\n"), [r#"{"Customer":"Al","customer":"Bo"}"#]);
     }
 }

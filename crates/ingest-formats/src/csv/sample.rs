@@ -45,8 +45,8 @@ impl<'a> Sample<'a> {
         (regular_rows(best) > regular_rows(dialect.delimiter)).then_some(best)
     }
 
-    /// The position of the first row with the most known names. Unless they are its majority, the rows above it must
-    /// be comments or have fewer values. Otherwise they may be data, and the names may be values.
+    /// The position of the first row with the most known names. The rows above it must be comments or have fewer
+    /// values, or else they may be data. One wider title may stand above a row in which most names are known.
     pub(super) fn header_with(
         self,
         count_known: impl Fn(&[String]) -> usize,
@@ -55,7 +55,7 @@ impl<'a> Sample<'a> {
     ) -> Option<usize> {
         let mut rest = self.input;
         let mut position = 0;
-        let mut filled_max = 0;
+        let mut widths_above = Vec::new();
         let mut known_max = 0;
         let mut header = None;
         while let Some(delimiter) = delimiter.or_else(|| fields::guess_delimiter(rest, has_quoting, None))
@@ -63,12 +63,13 @@ impl<'a> Sample<'a> {
         {
             let known = count_known(&row);
             let is_mostly_known = known > 1 && 2 * known > filled(&row);
-            if known > known_max && (is_mostly_known || filled(&row) > filled_max) {
+            let wide_count = || widths_above.iter().filter(|width| **width >= filled(&row)).count();
+            if known > known_max && wide_count() <= usize::from(is_mostly_known) {
                 known_max = known;
                 header = Some(position);
             }
             if !row.first().is_some_and(|first| first.starts_with("# ")) {
-                filled_max = filled_max.max(filled(&row));
+                widths_above.push(filled(&row));
             }
             position = self.input.bytes.len() - rest.bytes.len();
         }

@@ -25,7 +25,7 @@ use columns::Columns;
 use field_names::FieldNames;
 use fields::{Dialect, Field, Split};
 use quoting::Quoting;
-use sample::Sample;
+use sample::{Sample, TwoHeaders};
 
 /// Old programs mark the end of a text with this byte.
 const END_OF_TEXT: u8 = 0x1a;
@@ -97,12 +97,12 @@ impl Csv {
             (0..row.len()).filter(|column| called == Some(*column) || fields.find(&row[*column]).is_some()).count()
         };
         let knows_names = named.is_some() || !self.options.field_names.is_empty();
-        if is_detected
-            && knows_names
-            && let Some(title_bytes @ 1..) =
-                sample.header_with(count_known, self.options.delimiter, dialect.has_quoting)
-        {
-            return Ok(Some(Step::Passed(title_bytes)));
+        if is_detected && knows_names {
+            match sample.header_with(count_known, self.options.delimiter, dialect.has_quoting) {
+                Ok(Some(title_bytes @ 1..)) => return Ok(Some(Step::Passed(title_bytes))),
+                Ok(_) => {}
+                Err(TwoHeaders) => return Err(header::ambiguous(self.options.option_names)),
+            }
         }
         if self.options.delimiter.is_none()
             && let Some(better) = sample.better_delimiter(dialect)

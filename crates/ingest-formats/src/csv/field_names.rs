@@ -43,7 +43,10 @@ mod tests {
             let rows = texts(&options, format!("{above}Order ID,CUSTOMER\n7,Bo\n"));
             assert_eq!(rows, [r#"{"order_id":7,"customer":"Bo"}"#], "{above}");
         }
-        assert_eq!(texts(&options, "order_id,name\n7,Bo\norder_id,customer\n").len(), 2);
+        for above in ["order_id,name\n7,Bo\n", "order_id,name\n7,\n8,\n", "Customer,Acme\nRegion,West\n"] {
+            let rows = texts(&options, format!("{above}order_id,customer\n9,Cy\n"));
+            assert!(matches!(&rows[..], [only] if only.contains("two rows look like the header")), "{rows:?}");
+        }
         assert_eq!(texts(&options, "Customer,customer\nAl,Bo\n"), [r#"{"Customer":"Al","customer":"Bo"}"#]);
     }
 }

@@ -42,6 +42,15 @@ pub(super) fn check(first: &[String], next: &[String], names: &OptionNames) -> R
     Err(Fault::new(format!("{reason}: say `{skip}` if the header is further down, or `{header_first}` if this is it")))
 }
 
+/// The refusal of a body in which two rows name fields of the schema.
+pub(super) fn ambiguous(names: &OptionNames) -> Fault {
+    let OptionNames { skip, header_first, .. } = names;
+    Fault::new(format!(
+        "two rows look like the header: say `{skip}` if there are titles above it, or `{header_first}` if it is the \
+         first row"
+    ))
+}
+
 /// A field that shows the row to be data. A year or several dates can be names, as in `country,2023`. Then the next
 /// row has something else below them.
 fn value_among<'a>(first: &'a [String], next: &[String]) -> Option<&'a String> {

@@ -15,6 +15,10 @@ pub(super) struct Sample<'a> {
     pub(super) is_complete: bool,
 }
 
+/// Two rows could be the header, and the rows between them would be data of the first one.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TwoHeaders;
+
 impl<'a> Sample<'a> {
     pub(super) fn of(input: Input<'a>) -> Self {
         let bytes = input.bytes.get(..BYTES_MAX).unwrap_or(input.bytes);
@@ -52,28 +56,35 @@ impl<'a> Sample<'a> {
         count_known: impl Fn(&[String]) -> usize,
         delimiter: Option<u8>,
         has_quoting: bool,
-    ) -> Option<usize> {
+    ) -> Result<Option<usize>, TwoHeaders> {
         let mut rest = self.input;
         let mut position = 0;
         let mut widths_above = Vec::new();
         let mut known_max = 0;
         let mut header = None;
+        let mut has_rows_below_header = false;
         while let Some(delimiter) = delimiter.or_else(|| fields::guess_delimiter(rest, has_quoting, None))
             && let Some(row) = take_row(&mut rest, Dialect { delimiter, has_quoting })
         {
             let known = count_known(&row);
             let is_mostly_known = known > 1 && 2 * known > filled(&row);
             let wide_count = || widths_above.iter().filter(|width| **width >= filled(&row)).count();
+            let is_comment = row.first().is_some_and(|first| first.starts_with("# "));
+            if known > known_max && has_rows_below_header {
+                return Err(TwoHeaders);
+            }
             if known > known_max && wide_count() <= usize::from(is_mostly_known) {
                 known_max = known;
                 header = Some(position);
+            } else if header.is_some() && !is_comment && filled(&row) > 0 {
+                has_rows_below_header = true;
             }
-            if !row.first().is_some_and(|first| first.starts_with("# ")) {
+            if !is_comment {
                 widths_above.push(filled(&row));
             }
             position = self.input.bytes.len() - rest.bytes.len();
         }
-        header
+        Ok(header)
     }
 }
 

@@ -1,12 +1,11 @@
 //! Turns the keys and values of a stream into JSON by their schemas.
 
-use std::sync::Arc;
-
 use liftbridge_client::{Client, ReceivedMessage};
 use liftbridge_commitlog::empty_means_null;
 use liftbridge_schemas::{
-    DataType, Decoded, DecodedMessage, Decoder, KEY_ID_HEADER, KeyDecoder, Part, PartRule, VALUE_ID_HEADER,
+    DataType, Decoded, DecodedMessage, Decoder, KEY_ID_HEADER, KeyDecoder, Part, VALUE_ID_HEADER,
 };
+use liftbridge_types::{SchemaSettings, TopicConfigs};
 
 use crate::failure::Failure;
 use crate::known_schemas::{KnownSchemas, checks_of};
@@ -49,13 +48,9 @@ impl<'a> Encoded<'a> {
 
 impl Decoding {
     pub(crate) async fn begin(client: &Client, stream: &str) -> Result<Self, Failure> {
-        let checks = checks_of(client, stream).await?;
-        let values = Decoder::new(checks.as_ref().and_then(|it| PartRule::of_values(stream, &it.value)).map(Arc::new));
-        let values = values.in_context_of(checks.as_ref().map_or("", |it| &it.value.subject));
-        let subjects = checks.iter().flat_map(|it| [&it.key.subject, &it.value.subject]);
-        let of_keys = subjects.fold(Decoder::default(), |decoder, subject| decoder.in_context_of(subject));
-        let keys =
-            KeyDecoder::new(stream, checks.and_then(|it| PartRule::of_keys(stream, &it.key)).map(Arc::new), &of_keys);
+        let settings = checks_of(client, stream).await?.unwrap_or_else(|| SchemaSettings::of(&TopicConfigs::default()));
+        let values = Decoder::of_stream(stream, &settings);
+        let keys = KeyDecoder::of_stream(stream, &settings);
         Ok(Self { values, keys, schemas: KnownSchemas::new(client) })
     }
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use liftbridge_types::{SchemaCheck, SchemaName, SchemaType};
+use liftbridge_types::{SchemaCheck, SchemaName, SchemaSettings, SchemaType};
 
-use crate::confluent::context_of_subject;
+use crate::confluent::{context_of_subject, without_default_context};
 use crate::data_type::DataType;
 use crate::framing::{Part, name_of_id};
 use crate::language::RecordType;
@@ -50,17 +50,15 @@ pub struct KeyDecoder {
 }
 
 impl KeyDecoder {
-    /// For a stream with this rule for keys. Without a rule, the keys have the context of `unchecked`.
-    pub fn new(stream: &str, rule: Option<Arc<PartRule>>, unchecked: &Decoder) -> Self {
-        if rule.is_some() {
-            return Self { decoder: Decoder::new(rule), usual_subject: None };
+    /// For the keys of a stream with these settings.
+    pub fn of_stream(stream: &str, settings: &SchemaSettings) -> Self {
+        if let Some(rule) = PartRule::of_keys(stream, &settings.key) {
+            return Self { decoder: Decoder::new(Some(Arc::new(rule))), usual_subject: None };
         }
-        let context = unchecked.context.clone();
-        let prefix = context.as_ref().map(|context| format!(":{context}:")).unwrap_or_default();
-        Self {
-            decoder: Decoder { plain: None, context },
-            usual_subject: Some(SchemaName::Latest(format!("{prefix}{stream}-key"))),
-        }
+        let subject = unchecked_key_subject(settings);
+        let subject = without_default_context(&subject).replace('%', stream);
+        let context = context_of_subject(&subject).map(str::to_owned);
+        Self { decoder: Decoder { plain: None, context }, usual_subject: Some(SchemaName::Latest(subject)) }
     }
 
     /// The decoder for a key. `None` if the key has no schema.
@@ -89,6 +87,16 @@ impl KeyDecoder {
     }
 }
 
+/// Keys are in the context of the values, unless their own subject names one.
+fn unchecked_key_subject(settings: &SchemaSettings) -> String {
+    let own = settings.key.subject.as_str();
+    let context = context_of_subject(if own.starts_with(':') { own } else { &settings.value.subject });
+    let prefix = context.map(|context| format!(":{context}:")).unwrap_or_default();
+    // A subject with the name of the record cannot be looked up before the key is decoded.
+    let name = if own.contains('@') { "%-key" } else { own.strip_prefix(&prefix).unwrap_or(own) };
+    format!("{prefix}{name}")
+}
+
 impl Decoder {
     /// For a stream with this rule for values.
     pub fn new(rule: Option<Arc<PartRule>>) -> Self {
@@ -96,10 +104,12 @@ impl Decoder {
         Self { plain: rule.filter(|rule| rule.check == SchemaCheck::Plain), context }
     }
 
-    /// The ids of a stream are those of its subject's context, also while its check is off.
-    #[must_use]
-    pub fn in_context_of(self, subject: &str) -> Self {
-        Self { context: self.context.or_else(|| context_of_subject(subject).map(str::to_owned)), ..self }
+    /// For the values of a stream with these settings. Their ids are those of the subject's context, also while the
+    /// check is off.
+    pub fn of_stream(stream: &str, settings: &SchemaSettings) -> Self {
+        let subject = settings.value.subject.replace('%', stream);
+        let context = context_of_subject(&subject).map(str::to_owned);
+        Self { context, ..Self::new(PartRule::of_values(stream, &settings.value).map(Arc::new)) }
     }
 
     /// The schema that a value names.
@@ -168,5 +178,29 @@ impl Decoder {
             .open(schema)
             .and_then(|(record, data)| Ok(Decoded { schema_id: found.id, record, json: schema.decode(record, data)? }));
         decoded.map_err(|mismatch| ValidateError::Mismatch(mismatch.under(&framed.name)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_types::TopicConfigs;
+
+    use super::*;
+
+    #[test]
+    fn unchecked_keys_go_by_their_own_subject_and_else_by_the_context_of_the_values() {
+        let mut settings = SchemaSettings::of(&TopicConfigs::default());
+        settings.value.subject = ":.prod:%-value".to_owned();
+        for (own, expected) in [
+            ("%-key", ":.prod:orders-key"),
+            (":.:%-key", "orders-key"),
+            (":.test:ids", ":.test:ids"),
+            (":.test:@", ":.test:orders-key"),
+        ] {
+            settings.key.subject = own.to_owned();
+            let keys = KeyDecoder::of_stream("orders", &settings);
+            assert_eq!(keys.usual_subject, Some(SchemaName::Latest(expected.to_owned())));
+            assert_eq!(keys.decoder.context.as_deref(), context_of_subject(expected));
+        }
     }
 }

@@ -38,19 +38,10 @@ impl SchemaCalls<'_> {
         records: &Arc<[Record]>,
         may_read: impl Fn(&str) -> bool + Send + Sync + 'static,
     ) -> Decoding {
-        let rules = self.node.replicas.streams.get(stream).and_then(|it| it.schemas.clone());
-        let mut decoder = Decoder::new(rules.as_ref().and_then(|rules| rules.value.clone()));
-        let mut of_keys = Decoder::default();
-        if self.is_outside()
-            && let Some(checks) = self.checks_of(request, stream)
-        {
-            let SchemaSettings { value, key, .. } = SchemaSettings::of(&checks);
-            decoder = decoder.in_context_of(&value.subject);
-            of_keys = of_keys.in_context_of(&key.subject).in_context_of(&value.subject);
-        }
+        let settings = SchemaSettings::of(&self.checks_of(request, stream).unwrap_or_default());
         let mut decoding = Decoding {
-            keys: KeyDecoder::new(stream, rules.and_then(|rules| rules.key.clone()), &of_keys),
-            decoder,
+            decoder: Decoder::of_stream(stream, &settings),
+            keys: KeyDecoder::of_stream(stream, &settings),
             lookups: Lookups::new(self.broker, request.owner(), Freshness::ThisRequest),
             message_count: records.len(),
             needs: BTreeSet::new(),

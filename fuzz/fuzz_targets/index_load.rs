@@ -91,7 +91,7 @@ fn patched(sound: &[u8], data: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// The file with the checksums made right for what is in it. See `docs/log-format.md` for where they are.
+/// The file with the checksums made right for what is in it. See `docs/internals/log-format.md` for where they are.
 fn with_checksums(name: &str, mut bytes: Vec<u8>) -> Vec<u8> {
     if name.ends_with(".index") {
         let entries = crc32_iscsi(bytes.get(64..).unwrap_or_default());

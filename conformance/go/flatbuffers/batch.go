@@ -7,7 +7,7 @@ import (
 	"math"
 )
 
-// The format of a batch is in docs/log-format.md. These two functions know only batches without compression.
+// The format of a batch is in docs/internals/log-format.md. These two functions know only batches without compression.
 
 const headerBytes = 72
 

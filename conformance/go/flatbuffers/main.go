@@ -1,4 +1,4 @@
-// Command flatbuffers uses the five calls that take FlatBuffers (docs/flatbuffers.md), with the code that flatc
+// Command flatbuffers uses the five calls that take FlatBuffers (docs/internals/flatbuffers.md), with the code that flatc
 // generates. It reads with each format what the other one wrote. The server's address is in LIFTBRIDGE_ADDRESS.
 package main
 

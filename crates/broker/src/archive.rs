@@ -9,7 +9,8 @@
 //! | `restore`, `calls`, `status` | what operators ask for |
 //!
 //! The metadata holds one pointer for each partition, and the store holds the lists of blocks. So raft is the only
-//! fence, and a store needs no conditional write. `docs/archive-format.md` has the formats and the rules of sweeps.
+//! fence, and a store needs no conditional write. `docs/internals/archive-format.md` has the formats and the rules of
+//! sweeps.
 //!
 //! - **Upload.** The controller requests a round through the metadata (`broker/archive/checkpoints`). Each server runs
 //!   `tiered-storage/round` for the partitions that it leads, by offsets, and commits the pointers. Then the controller

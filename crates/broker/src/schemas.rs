@@ -15,7 +15,7 @@
 //! # One change of the registry
 //!
 //! `following` keeps this server's copy of `__schemas`. `changing` decides each change on that copy, and appends it
-//! at the copy's end. There is no coordinator. `docs/schemas.md` has the protocol.
+//! at the copy's end. There is no coordinator. `docs/internals/schemas.md` has the protocol.
 
 mod changing;
 mod checker;

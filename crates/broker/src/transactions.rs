@@ -9,7 +9,7 @@
 //! 3. `commitlog/transactions` follows the batches and markers on each replica. Positions of groups wait in their own
 //!    records (`groups/pending`).
 //!
-//! `docs/transactions.md` has the protocol.
+//! `docs/internals/transactions.md` has the protocol.
 
 mod coordinating;
 mod markers;

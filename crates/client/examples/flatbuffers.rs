@@ -1,4 +1,4 @@
-//! Uses the five calls that take FlatBuffers, see docs/flatbuffers.md. It creates the stream `flat-example`.
+//! Uses the five calls that take FlatBuffers, see docs/internals/flatbuffers.md. It creates the stream `flat-example`.
 //!
 //! `cargo run -p liftbridge-client --example flatbuffers http://127.0.0.1:9292`
 

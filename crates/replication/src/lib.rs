@@ -6,8 +6,8 @@
 //! message either: a publish is a [`Proposal`], with an id that has a meaning only to the driver.
 //!
 //! A [`Follower`] does what its leader asks, as far as its log allows. They talk to each other in [`Message`]s. The
-//! [`Assignment`] says which broker leads and which ones follow. `docs/replication.md` describes the protocol with
-//! the reason for each rule.
+//! [`Assignment`] says which broker leads and which ones follow. `docs/internals/replication.md` describes the protocol
+//! with the reason for each rule.
 //!
 //! # One publish, one replica
 //!

@@ -1,8 +1,8 @@
 //! The archive of a cluster in an object store. Tiering, backups, restores, mounts and imports all use this one format.
 //!
 //! The cluster's metadata has one pointer for each partition. It refers to a manifest, which lists blocks of batches.
-//! Blocks and manifests are ranges of data objects, and no object is ever changed. `docs/archive-format.md` has the
-//! bytes.
+//! Blocks and manifests are ranges of data objects, and no object is ever changed. `docs/internals/archive-format.md`
+//! has the bytes.
 //!
 //! This crate reaches a store only through [`Store`], and gets the time of day as an argument. So the simulation runs
 //! the same code as the server.

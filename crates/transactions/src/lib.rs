@@ -6,7 +6,7 @@
 //! ```
 //!
 //! The record of `Ending` is the decision. The coordinator holds back every answer and every marker until the record
-//! that it depends on is committed. `docs/transactions.md` has the protocol and the reasons.
+//! that it depends on is committed. `docs/internals/transactions.md` has the protocol and the reasons.
 
 mod access;
 mod coordinator;

@@ -11521,7 +11521,7 @@ pub struct WriteMarkersAnswer {
     #[prost(message, repeated, tag = "1")]
     pub missing: ::prost::alloc::vec::Vec<TransactionParticipant>,
 }
-/// Heads and pages have the bytes that `__queues` stores (docs/log-format.md).
+/// Heads and pages have the bytes that `__queues` stores (docs/internals/log-format.md).
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueStateChange {
     #[prost(bytes = "bytes", tag = "1")]

@@ -78,7 +78,7 @@ fn move_archive(release: &Path) -> TempDir {
     while batch.end <= at {
         batch = batch.end..batch.end + BatchHeader::peek(&log[batch.end..]).unwrap().bytes as usize;
     }
-    // `docs/log-format.md` has the place of this checksum.
+    // `docs/internals/log-format.md` has the place of this checksum.
     let checksum = crc_fast::crc32_iscsi(&log[batch.start + 48..batch.end]);
     log[batch.start + 44..][..4].copy_from_slice(&checksum.to_le_bytes());
     fs::write(file, log).unwrap();

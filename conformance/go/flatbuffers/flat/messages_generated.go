@@ -1993,7 +1993,7 @@ func (rcv *AppendRequest) MutateExpectedOffset(n uint64) bool {
 	return rcv._tab.MutateUint64Slot(10, n)
 }
 
-// / One batch in the format of the log (docs/log-format.md).
+// / One batch in the format of the log (docs/internals/log-format.md).
 func (rcv *AppendRequest) Batch(j int) byte {
 	o := flatbuffers.UOffsetT(rcv._tab.Offset(12))
 	if o != 0 {
@@ -2019,7 +2019,7 @@ func (rcv *AppendRequest) BatchBytes() []byte {
 	return nil
 }
 
-// / One batch in the format of the log (docs/log-format.md).
+// / One batch in the format of the log (docs/internals/log-format.md).
 func (rcv *AppendRequest) MutateBatch(j int, n byte) bool {
 	o := flatbuffers.UOffsetT(rcv._tab.Offset(12))
 	if o != 0 {

@@ -1,4 +1,4 @@
-//! The format of an entry: bytes of a log file, and their place. `docs/journal.md` describes it.
+//! The format of an entry: bytes of a log file, and their place. `docs/internals/journal.md` describes it.
 
 use crate::checksum::crc32c;
 use crate::codec::Cursor;

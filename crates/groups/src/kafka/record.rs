@@ -1,5 +1,5 @@
-//! The records of `__kafka_groups`. `docs/kafka.md` has their format. The newest record of a key counts, and an empty
-//! value deletes the key.
+//! The records of `__kafka_groups`. `docs/internals/kafka.md` has their format. The newest record of a key counts, and
+//! an empty value deletes the key.
 
 use bytes::Bytes;
 use liftbridge_auth::Owner;

@@ -1,5 +1,5 @@
 //! A leader whose log may lack committed records first asks the other replicas what they have. Meanwhile it serves no
-//! client, and no replica cuts its log. `docs/replication.md` has the rules, R24 and R27.
+//! client, and no replica cuts its log. `docs/internals/replication.md` has the rules, R24 and R27.
 //!
 //! There are four reasons to ask:
 //!

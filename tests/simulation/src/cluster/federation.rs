@@ -1,5 +1,6 @@
 //! Two or three clusters with links between all of them. They mirror or merge one stream, while the network between
-//! them is late, slow and cut, servers crash, and an operator moves the writer. `docs/simulation.md` has the rules.
+//! them is late, slow and cut, servers crash, and an operator moves the writer. `docs/internals/simulation.md` has the
+//! rules.
 
 mod application;
 mod clients;

@@ -281,8 +281,8 @@ async fn a_broker_that_is_cut_off_is_led_without_and_comes_back_in_sync() {
     cluster.stop().await;
 }
 
-/// Rule R16 in `docs/replication.md`. A broker whose session timeout is longer than the controller's goes on taking
-/// publishes for that long. No other broker may lead its partitions in that time.
+/// Rule R16 in `docs/internals/replication.md`. A broker whose session timeout is longer than the controller's goes on
+/// taking publishes for that long. No other broker may lead its partitions in that time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_other_broker_leads_while_a_cut_off_leader_still_trusts_its_longer_session() {
     const LONG: Duration = Duration::from_secs(5);

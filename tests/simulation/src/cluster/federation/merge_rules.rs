@@ -1,4 +1,4 @@
-//! The rules of merges. Each message about a broken one begins with its number in `docs/simulation.md`.
+//! The rules of merges. Each message about a broken one begins with its number in `docs/internals/simulation.md`.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The rules of mirrors. Each message about a broken one begins with its number in `docs/simulation.md`.
+//! The rules of mirrors. Each message about a broken one begins with its number in `docs/internals/simulation.md`.
 
 use liftbridge_broker::{PositionKind, Positions};
 use liftbridge_types::Offset;

@@ -1,4 +1,5 @@
-//! The rules of the application. Each message about a broken one begins with its number in `docs/simulation.md`.
+//! The rules of the application. Each message about a broken one begins with its number in
+//! `docs/internals/simulation.md`.
 
 use super::{INPUT, JOBS, LETTERS, OUTPUT, SITES, STREAMS};
 use crate::cluster::federation::Federation;

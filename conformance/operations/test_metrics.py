@@ -194,7 +194,7 @@ def test_the_page_of_a_cluster_is_valid_and_right_and_has_all_that_is_read_from_
         check_query(page, target["expr"], target.get("legendFormat", ""))
     for variable in DASHBOARD["templating"]["list"][1:]:
         check_query(page, variable["query"], "")
-    manuals = "".join(path.read_text() for path in (ROOT / "docs").glob("*.md"))
+    manuals = "".join(path.read_text() for path in (ROOT / "docs").rglob("*.md"))
     # Two manuals leave their prefix out.
     shown = {re.sub("^liftbridge_(nats_endpoint|archive)_|_(bucket|sum|count)$", "", name) for name, _, _ in page.series}
     assert {name for name in shown if name not in manuals} == set()

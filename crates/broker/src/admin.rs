@@ -22,6 +22,7 @@ mod queue_metrics;
 mod report;
 mod schema_metrics;
 mod storage_troubles;
+mod stream_sizes;
 mod transactions;
 mod trim_partition;
 mod trim_stream;
@@ -40,4 +41,5 @@ pub use operations::{
 };
 pub use producer_names::ReleaseNames;
 pub use report::Reported;
+pub use stream_sizes::StreamSize;
 pub use transactions::HoldingTransaction;

@@ -88,7 +88,7 @@ pub use admin::{
     ExplainedLog, ExplainedReplica, FinalizeUpgrade, HoldingTransaction, KeysReport, MemberDescription,
     MemberRegistration, MemberState, Obstacle, OperationError, PartitionCounts, PartitionExplanation, PartitionLag,
     PartitionTrouble, ReleaseNames, RemoveMember, ReplicaMove, ReplicaStorage, Reported, SeekGroup, SetMaintenance,
-    StorageTroubles, TroubledPage, TroubledPartition, TroubledReplica, UpgradeState,
+    StorageTroubles, StreamSize, TroubledPage, TroubledPartition, TroubledReplica, UpgradeState,
 };
 pub use archive::{
     ArchiveStatus, Backup, BeginImport, ChangeArchive, ImportBatches, LaggingPartition, Restore, RestoreMode, Restored,

@@ -128,7 +128,7 @@ pub use links::{
 pub use master_keys::{KeysChange, ServerKeys};
 pub use operations::{
     BlockedQueue, DescribedServer, DescribedServers, Diagnosis, ProducerNameInfo, ProducerNames, ServerCalls,
-    ShownSetting, UpgradeState,
+    ShownSetting, StreamSize, UpgradeState,
 };
 pub use positions::{GroupSeek, PartitionLag, PartitionMove};
 pub use produce::{PendingAck, Record, Stored, StreamProducer, StreamProducerBuilder};

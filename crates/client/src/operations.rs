@@ -61,6 +61,9 @@ pub struct BlockedQueue {
 pub struct DescribedServer {
     /// Its id.
     pub id: String,
+    /// The broker id that Kafka's clients and tools show for it. `None` if the server that was asked is too old to
+    /// tell.
+    pub kafka_id: Option<i32>,
     /// `None` if it does not answer, or is too old to tell.
     pub release: Option<String>,
     /// The Git commit that it was built from. `None` if it does not answer, does not know, or is too old to tell.
@@ -75,6 +78,18 @@ pub struct DescribedServer {
     pub leads: u32,
     /// How many of them it is about to hand over for its maintenance.
     pub hands_over: u32,
+}
+
+/// What one stream holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StreamSize {
+    /// Its name.
+    pub stream: String,
+    /// Counted by offsets, so it includes compacted messages and the markers of transactions.
+    pub messages: u64,
+    /// The bytes on the disks of its leaders.
+    pub bytes: u64,
 }
 
 /// A setting of a running server.
@@ -127,6 +142,18 @@ impl Client {
     pub async fn describe_upgrade(&self) -> Result<DescribedServers, CallError> {
         let call = |mut it: OperationsClient, request| async move { it.describe_servers(request).await };
         Ok(described(self.call_upgraded(wire::DescribeServersRequest { with_queues: true }, call).await?))
+    }
+
+    /// The sizes of the streams that this client may see. A stream is left out if one of its partitions is paused, or
+    /// has no leader that answers.
+    ///
+    /// # Errors
+    /// When no broker answers, or the broker that answers refuses.
+    pub async fn stream_sizes(&self) -> Result<Vec<StreamSize>, CallError> {
+        let call = |mut it: OperationsClient, request| async move { it.measure_streams(request).await };
+        let measured = self.call_upgraded(wire::MeasureStreamsRequest {}, call).await?;
+        let size = |wire::StreamSize { stream, messages, bytes }| StreamSize { stream, messages, bytes };
+        Ok(measured.streams.into_iter().map(size).collect())
     }
 
     /// Raises the feature level. Older releases refuse the data from then on.
@@ -234,6 +261,7 @@ fn described(wire: wire::DescribeServersResponse) -> DescribedServers {
     };
     let server = |server: wire::DescribedServer| DescribedServer {
         id: server.id,
+        kafka_id: server.kafka_id,
         release: Some(server.release).filter(|release| !release.is_empty()),
         revision: server.revision,
         feature_level_max: server.feature_level_max,

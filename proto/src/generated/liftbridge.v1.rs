@@ -6259,6 +6259,25 @@ pub struct StreamDefaultsResponse {
     pub replicas: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MeasureStreamsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MeasureStreamsResponse {
+    /// A stream is left out if one of its partitions is paused, or has no leader that answers.
+    #[prost(message, repeated, tag = "1")]
+    pub streams: ::prost::alloc::vec::Vec<StreamSize>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamSize {
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+    /// Counted by offsets, so it includes compacted messages and the markers of transactions.
+    #[prost(uint64, tag = "2")]
+    pub messages: u64,
+    /// On the disks of the leaders.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeServersRequest {
     /// Whether the answer has the blocked queues. For that, their owners may have to be looked up in LDAP or SQL.
     #[prost(bool, tag = "1")]
@@ -6316,6 +6335,9 @@ pub struct DescribedServer {
     /// The Git commit that it was built from. Absent: it does not answer, does not know, or is too old to tell.
     #[prost(string, optional, tag = "8")]
     pub revision: ::core::option::Option<::prost::alloc::string::String>,
+    /// The broker id that Kafka's clients and tools show for it.
+    #[prost(int32, optional, tag = "9")]
+    pub kafka_id: ::core::option::Option<i32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetMaintenanceRequest {
@@ -7111,6 +7133,31 @@ pub mod operations_client {
                 .insert(GrpcMethod::new("liftbridge.v1.Operations", "StreamDefaults"));
             self.inner.unary(req, path, codec).await
         }
+        /// How much each stream holds that the client may see. Any server answers.
+        pub async fn measure_streams(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MeasureStreamsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MeasureStreamsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/MeasureStreams",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "MeasureStreams"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -7221,6 +7268,14 @@ pub mod operations_server {
             request: tonic::Request<super::StreamDefaultsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::StreamDefaultsResponse>,
+            tonic::Status,
+        >;
+        /// How much each stream holds that the client may see. Any server answers.
+        async fn measure_streams(
+            &self,
+            request: tonic::Request<super::MeasureStreamsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MeasureStreamsResponse>,
             tonic::Status,
         >;
     }
@@ -7827,6 +7882,51 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = StreamDefaultsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Operations/MeasureStreams" => {
+                    #[allow(non_camel_case_types)]
+                    struct MeasureStreamsSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::MeasureStreamsRequest>
+                    for MeasureStreamsSvc<T> {
+                        type Response = super::MeasureStreamsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MeasureStreamsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::measure_streams(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MeasureStreamsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -18166,7 +18266,7 @@ pub struct ChangeLinkResponse {
     #[prost(message, repeated, tag = "3")]
     pub facts: ::prost::alloc::vec::Vec<LinkFact>,
 }
-/// One thing that a command has done, or that the status reports. docs/links.md lists the kinds and their fields.
+/// One thing that a command has done, or that the status reports. docs/internals/links.md lists the kinds.
 /// A field that does not apply is empty or absent.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LinkFact {

@@ -20,7 +20,10 @@ use crate::row_limit::RowLimit;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum StreamsCommand {
-    /// List all streams.
+    /// List all streams, with the number of their messages and their bytes on the disks of the leaders.
+    ///
+    /// Messages are counted by their offsets, so the count can be too high after compaction or transactions. It is
+    /// unknown while a partition is paused or has no leader, or if the servers do not all answer within 3 seconds.
     List(RowLimit),
     /// Create a stream.
     Create(create::CreateArguments),

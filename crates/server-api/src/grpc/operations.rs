@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use liftbridge_auth::Action;
+use liftbridge_auth::{Action, Resource};
 use liftbridge_broker::{
-    BlockedQueue, DescribedServer, DescribedServers, FinalizeUpgrade, NamedProducer, REPLICAS_DEFAULT, ReleaseNames,
-    SetMaintenance, ShownSetting, UpgradeState,
+    BlockedQueue, DescribedServer, DescribedServers, FinalizeUpgrade, KafkaNode, NamedProducer, REPLICAS_DEFAULT,
+    ReleaseNames, SetMaintenance, ShownSetting, UpgradeState,
 };
 use liftbridge_gate::{Caller, Need, SetLogLevels};
 use liftbridge_proto::v1;
@@ -39,6 +39,7 @@ calls! {
     "MeasureLag" measure_lag on_measure_lag(MeasureLagRequest) -> MeasureLagResponse;
     "TrimStream" trim_stream on_trim_stream(TrimStreamRequest) -> PartitionMoves;
     "StreamDefaults" stream_defaults on_stream_defaults(StreamDefaultsRequest) -> StreamDefaultsResponse;
+    "MeasureStreams" measure_streams on_measure_streams(MeasureStreamsRequest) -> MeasureStreamsResponse;
 }
 
 impl ApiService {
@@ -50,6 +51,20 @@ impl ApiService {
         Ok(v1::StreamDefaultsResponse { replicas: self.broker.streams().default_replicas(REPLICAS_DEFAULT).await })
     }
 
+    async fn on_measure_streams(
+        &self,
+        call: Call<v1::MeasureStreamsRequest>,
+    ) -> Result<v1::MeasureStreamsResponse, Status> {
+        let admitted = ask(&call.caller, Need::on_cluster(Action::FetchMetadata))?;
+        let mut streams = Vec::new();
+        for (name, size) in self.broker.admin().stream_sizes(&admitted).await {
+            if call.caller.sees(Resource::stream(name.as_str())) {
+                streams.push(v1::StreamSize { stream: name.to_string(), messages: size.messages, bytes: size.bytes });
+            }
+        }
+        Ok(v1::MeasureStreamsResponse { streams })
+    }
+
     async fn on_describe_servers(
         &self,
         call: Call<v1::DescribeServersRequest>,
@@ -58,7 +73,7 @@ impl ApiService {
         let servers = self.broker.admin().describe_servers(&admitted).await;
         let blocked =
             if call.request.get_ref().with_queues { self.broker.queues().blocked().await } else { Vec::new() };
-        Ok(described(servers, &blocked, &call.caller))
+        Ok(described(servers, &self.broker.kafka().nodes(), &blocked, &call.caller))
     }
 
     async fn on_finalize_upgrade(
@@ -67,7 +82,7 @@ impl ApiService {
     ) -> Result<v1::DescribeServersResponse, Status> {
         let changed = call.caller.change(FinalizeUpgrade, |it| self.broker.admin().finalize_upgrade(it)).await;
         let servers = changed.map_err(status::refused)?.map_err(|error| status::of(&error))?;
-        Ok(described(servers, &self.broker.queues().blocked().await, &call.caller))
+        Ok(described(servers, &self.broker.kafka().nodes(), &self.broker.queues().blocked().await, &call.caller))
     }
 
     async fn on_set_maintenance(
@@ -143,7 +158,12 @@ impl ApiService {
     }
 }
 
-fn described(described: DescribedServers, blocked: &[BlockedQueue], caller: &Caller) -> v1::DescribeServersResponse {
+fn described(
+    described: DescribedServers,
+    nodes: &[KafkaNode],
+    blocked: &[BlockedQueue],
+    caller: &Caller,
+) -> v1::DescribeServersResponse {
     let state = match described.state() {
         UpgradeState::Finalized => v1::UpgradeState::Finalized,
         UpgradeState::Mixed => v1::UpgradeState::Mixed,
@@ -152,6 +172,7 @@ fn described(described: DescribedServers, blocked: &[BlockedQueue], caller: &Cal
     };
     let server = |server: DescribedServer| v1::DescribedServer {
         id: server.id.to_string(),
+        kafka_id: nodes.iter().find(|node| node.id == server.id).map(|node| node.number),
         release: server.release.unwrap_or_default(),
         revision: server.revision,
         feature_level_max: server.feature_level_max,

@@ -215,7 +215,7 @@ fn cases() -> Vec<(String, Vec<u8>, &'static [&'static str])> {
         ("liftbridge.v1.Batches", batches),
         ("liftbridge.v1.Producers", producers),
         ("liftbridge.v1.Transactions", transactions),
-        ("liftbridge.v1.Operations", operations_cases()),
+        ("liftbridge.v1.Operations", [operations_cases(), named("MeasureStreams")].concat()),
         ("liftbridge.v1.Archive", archive_cases()),
     ];
     let with_paths = |(service, cases): (&'static str, Vec<Case>)| {

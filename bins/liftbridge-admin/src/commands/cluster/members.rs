@@ -25,6 +25,9 @@ pub(super) struct MemberView {
     /// Only `cluster members` asks the servers for this.
     #[serde(flatten)]
     version: Option<ServerVersion>,
+    /// The broker id that Kafka's tools show. Only `cluster members` asks for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kafka_id: Option<i32>,
     partitions: u32,
     leaders: u32,
     /// What it decides by. Only in a cluster in which a server has a policy file.
@@ -45,6 +48,7 @@ pub(super) async fn run(client: &Client, output: &mut Output) -> Result<(), Fail
     for member in &mut members {
         member.policy = access_views.policy_of(&member.id);
         let server = servers.iter().find(|server| server.id == member.id);
+        member.kafka_id = server.and_then(|server| server.kafka_id);
         member.version = Some(server.map(ServerVersion::of).unwrap_or_default());
     }
     output.result(&members, || full_table(&members))
@@ -69,6 +73,7 @@ impl MemberView {
             incarnation: member.incarnation,
             feature_level_max: member.feature_level_max,
             version: None,
+            kafka_id: None,
             partitions: member.partitions_hosted,
             leaders: member.partitions_led,
             policy: None,
@@ -111,6 +116,7 @@ fn full_table(members: &[MemberView]) -> String {
         "LEADS",
         "INCARNATION",
         "FEATURE LEVEL",
+        "KAFKA ID",
         "RELEASE",
     ];
     header.extend(members.iter().any(|member| member.policy.is_some()).then_some("POLICY"));
@@ -126,6 +132,7 @@ fn full_table(members: &[MemberView]) -> String {
             member.leaders.to_string(),
             member.incarnation.to_string(),
             member.feature_level_max.to_string(),
+            member.kafka_id.map_or_else(|| "unknown".to_owned(), |id| id.to_string()),
             member.version.as_ref().and_then(ServerVersion::text).unwrap_or_else(|| "unknown".to_owned()),
         ];
         cells.into_iter().chain(member.policy.clone()).collect()

@@ -33,6 +33,7 @@ function servers(visit) {
     ["Role", (it) => (it.controller ? "controller" : it.votes ? "votes" : "does not vote")],
     ["Address", (it) => it.address ?? "–", "code"],
     ["Release", (it) => (it.revision ? `${it.release} (${it.revision})` : (it.release ?? "–"))],
+    ["Kafka id", (it) => it.kafka_id ?? "–", "number"],
     ["Keeps", (it) => count(it.keeps), "number"],
     ["Leads", (it) => count(it.leads), "number"],
     ["Free disk", (it) => (it.disk_size ? `${size(it.disk_free)} of ${size(it.disk_size)}` : "–"), "number"],

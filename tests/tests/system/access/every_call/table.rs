@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 pub(super) const FILE: &str = "tests/tests/system/access/every_call/calls.txt";
 
 pub(super) struct Table {
-    /// The first column of a row of `docs/limits.md`, by the short name that the calls use.
+    /// The first column of a row in the pages about limits, by the short name that the calls use.
     pub(super) bounds: BTreeMap<String, String>,
     rows: Vec<Row>,
 }

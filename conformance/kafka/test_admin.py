@@ -29,6 +29,8 @@ def test_a_topic_is_created_grown_cut_and_deleted(server):
     ("topic", "options", "code"),
     [
         ("there", {}, "TOPIC_ALREADY_EXISTS"),
+        ("there", {"replication_factor": 2}, "TOPIC_ALREADY_EXISTS"),
+        ("there", {"configs": {"retention.ms": "soon"}}, "TOPIC_ALREADY_EXISTS"),
         ("a b", {}, "TOPIC_EXCEPTION"),
         ("__kafka_groups", {}, "TOPIC_EXCEPTION"),
         ("new", {"replication_factor": 2}, "INVALID_REPLICATION_FACTOR"),

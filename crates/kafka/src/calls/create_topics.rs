@@ -47,7 +47,7 @@ pub(super) async fn create_topics(client: &Client, request: Request, _version: i
             is_once?;
             create(client, &broker, &topic, request.validate_only).await
         };
-        let created = created.await;
+        let created = created.await.map_err(|failure| existence_first(client, &topic.name, failure));
         let (error_code, error_message) = Failure::fields(&created);
         topics.push(CreatableTopicResult {
             name: topic.name,
@@ -57,6 +57,19 @@ pub(super) async fn create_topics(client: &Client, request: Request, _version: i
         });
     }
     Response { topics, throttle_time_ms: 0 }
+}
+
+/// Kafka says that a topic exists before it looks at the options. Programs that create their topics at each start
+/// rely on that, because they ignore only this one error.
+fn existence_first(client: &Client, name: &str, failure: Failure) -> Failure {
+    let about_options = [
+        ErrorCode::INVALID_PARTITIONS,
+        ErrorCode::INVALID_REPLICATION_FACTOR,
+        ErrorCode::INVALID_REPLICA_ASSIGNMENT,
+        ErrorCode::INVALID_CONFIG,
+    ];
+    let exists = client.sees(name) && client.broker().kafka().stream(name).is_some();
+    if exists && about_options.contains(&failure.code) { CreateStreamError::Exists.into() } else { failure }
 }
 
 /// Creates a topic with the server's defaults. If that takes too long, the client asks again.

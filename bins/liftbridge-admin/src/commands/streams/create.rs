@@ -28,6 +28,9 @@ pub(crate) struct CreateArguments {
     /// Servers that keep each partition: a number, or `all`. Default: 3, or every server of a smaller cluster.
     #[arg(long, value_parser = replication_factor)]
     replication_factor: Option<ReplicationFactor>,
+    /// Succeed if the stream exists already. Its partitions and settings then stay as they are.
+    #[arg(long)]
+    if_not_exists: bool,
     #[command(flatten)]
     settings: SettingArguments,
 }
@@ -40,8 +43,13 @@ struct CreatedView<'a> {
     replicas: Option<u32>,
 }
 
+#[derive(Debug, Serialize)]
+struct ExistingView<'a> {
+    exists: &'a str,
+}
+
 pub(super) async fn run(arguments: CreateArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let CreateArguments { name, subject, group, partitions, replication_factor, settings } = arguments;
+    let CreateArguments { name, subject, group, partitions, replication_factor, if_not_exists, settings } = arguments;
     let mut settings = settings.check()?;
     let name = name.get();
     let is_checked = settings.has_checks();
@@ -51,10 +59,17 @@ pub(super) async fn run(arguments: CreateArguments, client: &Client, output: &mu
     if let Some(subject) = subject {
         stream = stream.subject(subject);
     }
-    let factor = match replication_factor {
-        Some(factor) => create(client, stream.replication_factor(factor), checks).await.map(|()| factor)?,
-        None => ReplicationFactor::Count(create_with_default_replicas(client, name, stream, checks).await?),
+    let created = match replication_factor {
+        Some(factor) => create(client, stream.replication_factor(factor), checks).await.map(|()| factor),
+        None => create_with_default_replicas(client, name, stream, checks).await.map(ReplicationFactor::Count),
     };
+    if if_not_exists
+        && let Err(error) = &created
+        && exists(client, name, error).await
+    {
+        return output.result(&ExistingView { exists: name }, || format!("stream `{name}` exists already"));
+    }
+    let factor = created?;
     if is_checked {
         warn_of_refusals(client, name).await;
     }
@@ -66,6 +81,12 @@ pub(super) async fn run(arguments: CreateArguments, client: &Client, output: &mu
     output.result(&CreatedView { created: name, partitions, replicas }, || {
         format!("created stream `{name}`, partitions: {partitions}{replicas_text}")
     })
+}
+
+/// The server checks the options first, so another refusal may hide that the stream exists.
+async fn exists(client: &Client, name: &str, refusal: &CreateStreamError) -> bool {
+    matches!(refusal, CreateStreamError::Exists { .. })
+        || client.fetch_metadata(&[name]).await.is_ok_and(|found| found.streams.iter().any(|it| it.name == name))
 }
 
 async fn create(client: &Client, stream: NewStream, checks: Option<CheckChanges>) -> Result<(), CreateStreamError> {
@@ -81,7 +102,7 @@ async fn create_with_default_replicas(
     name: &str,
     stream: NewStream,
     checks: Option<CheckChanges>,
-) -> Result<u32, Failure> {
+) -> Result<u32, CreateStreamError> {
     let mut count = match client.default_replicas(name).await {
         // The refusals of an older server show how many replicas it can give.
         Err(error) if error.code == Code::Unimplemented => REPLICAS_FALLBACK,
@@ -94,7 +115,7 @@ async fn create_with_default_replicas(
             {
                 count -= 1
             }
-            created => return Ok(created.map(|()| count)?),
+            created => return created.map(|()| count),
         }
     }
 }

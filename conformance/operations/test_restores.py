@@ -276,6 +276,20 @@ def test_an_import_into_an_archive(folder, new_server):
     check_imported(server)
 
 
+def test_the_name_of_a_backup_chooses_among_the_clusters_of_a_store(folder, old, tiered):
+    second = tiered(folder, "second")
+    second.admin("streams", "create", "prices")
+    for server, backup in [(old, "monday"), (old, "daily"), (second, "daily")]:
+        server.admin("backup", "create", backup)
+    third = tiered(folder, "third")
+    restore = ["restore", "--from", folder.url, "--yes", "--backup"]
+    assert "name one with --cluster" in refusal(third, *restore, "daily")
+    unknown = refusal(third, *restore, "?")
+    assert "no such backup" in unknown and "(backups: daily, monday)" in unknown
+    third.admin(*restore, "monday")
+    assert offsets(third) == list(range(100))
+
+
 def test_the_files_of_level_9_stay_readable(double, new_server, tiered):
     fixture = ROOT / "tests" / "fixtures" / "archive-v9"
     files = (file for file in (fixture / "bucket").rglob("*") if file.is_file())

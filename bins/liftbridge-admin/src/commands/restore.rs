@@ -18,7 +18,7 @@ struct SourceArguments {
     /// alone is a folder too.
     #[arg(long, value_parser = store_url, value_name = "URL")]
     from: String,
-    /// Id of the cluster that wrote the archive. Needed if the store has several.
+    /// Id of the cluster that wrote the archive. Needed if the store has several, unless only one has the backup.
     #[arg(long, value_name = "ID")]
     cluster: Option<String>,
 }

@@ -6,6 +6,7 @@ mod positions;
 mod queues;
 mod rights;
 mod schemas;
+mod source;
 mod state;
 
 use std::sync::Arc;
@@ -52,7 +53,7 @@ impl RestoreMode {
 pub struct Restore {
     /// The store.
     pub url: String,
-    /// Needed if the store has the archives of several clusters.
+    /// Needed if the store has the archives of several clusters, unless only one of them has the backup.
     pub cluster_id: Option<String>,
     /// `None` = a catalogue.
     pub backup: Option<String>,

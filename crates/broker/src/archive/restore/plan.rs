@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use liftbridge_metadata_raft::{ArchiveLocation, Catalogue, CataloguedStream};
-use liftbridge_tiered_storage::{Archives, Folder, clusters_in};
+use liftbridge_tiered_storage::{Archives, Folder};
 use liftbridge_types::{ArchivePointer, SettingOverrides, StreamName, Subject, Timestamp, TopicConfigs, matches_name};
 
+use super::source::choose_cluster;
 use super::state::{Origin, State};
 use super::{Restore, RestoreMode, Restored, RestoredStream};
 use crate::errors::ArchiveCallError::{self, Refused};
@@ -50,7 +51,7 @@ impl Plan {
         let (stores, own_id) =
             (&node.replicas.archive.config.stores, node.member.metadata.state().cluster_id().to_owned());
         let store = stores.open(&request.url).map_err(Refused)?;
-        let cluster_id = choose_cluster(clusters_in(&store).await?, &request, &own_id)?;
+        let cluster_id = choose_cluster(&store, &request, &own_id).await?;
         if cluster_id == own_id && !matches!(request.mode, RestoreMode::Refer | RestoreMode::Copy) {
             return Err(Refused("this is the cluster's own archive: it can be neither adopted nor mounted".to_owned()));
         }
@@ -272,22 +273,5 @@ impl Plan {
             streams: self.streams.iter().map(described).collect(),
             notes: self.notes.iter().cloned().chain(of_transactions).collect(),
         }
-    }
-}
-
-/// The cluster's own archive counts only if there is no other: a new cluster may have begun one in the same bucket.
-fn choose_cluster(mut clusters: Vec<String>, request: &Restore, own_id: &str) -> Result<String, ArchiveCallError> {
-    let (url, all) = (&request.url, clusters.join("`, `"));
-    match &request.cluster_id {
-        Some(wanted) => clusters.retain(|id| id == wanted),
-        None if clusters.len() > 1 && request.streams.is_empty() => clusters.retain(|id| id != own_id),
-        None => {}
-    }
-    match clusters.pop() {
-        Some(only) if clusters.is_empty() => Ok(only),
-        _ if all.is_empty() => Err(Refused(format!("{url} has no archive: check the bucket and its prefix"))),
-        _ => Err(Refused(format!(
-            "{url} has the archives of `{all}`: name one with --cluster. This cluster is `{own_id}`"
-        ))),
     }
 }

@@ -1,0 +1,69 @@
+//! Chooses the cluster whose archive is restored, if several share a store.
+
+use std::sync::Arc;
+
+use liftbridge_tiered_storage::{Folder, Store, clusters_in, is_legal_backup_name};
+
+use super::Restore;
+use crate::errors::ArchiveCallError::{self, Refused};
+
+/// A refusal travels in a header, so it names only so many backups of each cluster.
+const SHOWN_BACKUPS_MAX: usize = 10;
+
+struct Source {
+    cluster_id: String,
+    backups: Vec<String>,
+}
+
+/// The id of the cluster that the request means.
+pub(super) async fn choose_cluster(
+    store: &Arc<dyn Store>,
+    request: &Restore,
+    own_id: &str,
+) -> Result<String, ArchiveCallError> {
+    let url = &request.url;
+    let clusters = clusters_in(store).await?;
+    match (&request.cluster_id, &clusters[..]) {
+        (_, []) => return Err(Refused(format!("{url} has no archive: check the bucket and its prefix"))),
+        (Some(wanted), _) if clusters.contains(wanted) => return Ok(wanted.clone()),
+        (None, [only]) => return Ok(only.clone()),
+        _ => {}
+    }
+
+    let mut sources = Vec::new();
+    for cluster_id in clusters {
+        let mut backups = Folder::new(Arc::clone(store), &cluster_id).pins().await?;
+        backups.retain(|name| is_legal_backup_name(name));
+        sources.push(Source { cluster_id, backups });
+    }
+    let mut fitting = Vec::from_iter(sources.iter().filter(|source| source.fits(request)));
+    // The cluster's own archive counts only if there is no other: a new cluster may have begun one in the same bucket.
+    if fitting.len() > 1 && request.streams.is_empty() {
+        fitting.retain(|source| source.cluster_id != own_id);
+    }
+    let problem = match fitting[..] {
+        [only] => return Ok(only.cluster_id.clone()),
+        [] if request.cluster_id.is_none() => "there is no such backup",
+        _ => "name one with --cluster",
+    };
+    let all = Vec::from_iter(sources.iter().map(Source::described)).join(", ");
+    Err(Refused(format!("{url} has the archives of {all}: {problem}. This cluster is `{own_id}`")))
+}
+
+impl Source {
+    fn fits(&self, request: &Restore) -> bool {
+        request.cluster_id.as_ref().is_none_or(|wanted| *wanted == self.cluster_id)
+            && request.backup.as_ref().is_none_or(|wanted| self.backups.contains(wanted))
+    }
+
+    /// Names often end with a date, so the last ones are shown.
+    fn described(&self) -> String {
+        let hidden_count = self.backups.len().saturating_sub(SHOWN_BACKUPS_MAX);
+        let shown = self.backups[hidden_count..].join(", ");
+        match hidden_count {
+            _ if shown.is_empty() => format!("`{}` (no backups)", self.cluster_id),
+            0 => format!("`{}` (backups: {shown})", self.cluster_id),
+            _ => format!("`{}` (backups: {shown}, and {hidden_count} more)", self.cluster_id),
+        }
+    }
+}

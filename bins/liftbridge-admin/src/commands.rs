@@ -176,6 +176,6 @@ pub(crate) async fn run(arguments: Arguments, program: Program) -> Result<(), Fa
         Command::Log(command) => log::run(&command, &connection, &mut output).await,
         Command::Config(command) => config::run(&command, &connection.connect().await?, &mut output).await,
         Command::Debug(command) => debug::run(&command, &connection.connect().await?, &mut output).await,
-        Command::Completions(command) => completions::run(&command, program, &mut output),
+        Command::Completions(command) => completions::run(&command, program, &mut output).await,
     }
 }

@@ -41,6 +41,17 @@ pub(crate) struct CredentialArguments {
     /// Some commands connect several times, but a pipe or a user answers only once.
     #[arg(skip)]
     known: OnceLock<Option<Credentials>>,
+
+    #[arg(skip)]
+    pub(crate) missing_password: MissingPassword,
+}
+
+/// What to do if neither a file nor the environment has the password.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum MissingPassword {
+    #[default]
+    Ask,
+    Fail,
 }
 
 /// A text that debug output does not show.
@@ -98,6 +109,9 @@ impl CredentialArguments {
         let text = match (&self.password_file, variable(PASSWORD_VARIABLE)?) {
             (Some(path), _) => secrets::line_of(path)?,
             (None, Some(text)) => text,
+            (None, None) if self.missing_password == MissingPassword::Fail => {
+                return Err(Failure::usage(format!("use --password-file or {PASSWORD_VARIABLE}")));
+            }
             (None, None) => secrets::ask(&format!("password of `{user}`")).map_err(|error| {
                 Failure::usage(format!("cannot ask for the password of `{user}` at a terminal: {error}; use --password-file or {PASSWORD_VARIABLE}"))
             })?,

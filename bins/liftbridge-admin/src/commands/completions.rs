@@ -1,5 +1,7 @@
 //! `completions`: prints a script that completes this command line in a shell.
 
+mod stream_names;
+
 use clap_complete::Shell;
 
 use crate::failure::Failure;
@@ -11,10 +13,24 @@ pub(crate) struct CompletionsArguments {
     /// Which shell.
     #[arg(value_enum)]
     shell: Shell,
+    /// The scripts pass the words up to the cursor, and get the names of the streams that fit there.
+    #[arg(last = true, hide = true)]
+    words: Vec<String>,
 }
 
-pub(crate) fn run(arguments: &CompletionsArguments, program: Program, output: &mut Output) -> Result<(), Failure> {
-    output.line(&script(arguments.shell, program))?;
+pub(crate) async fn run(
+    arguments: &CompletionsArguments,
+    program: Program,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    match arguments.words.split_last() {
+        None => output.line(&script(arguments.shell, program))?,
+        Some((current, before)) => {
+            for name in stream_names::fitting(program, before, current).await? {
+                output.line(&name)?;
+            }
+        }
+    }
     output.flush()
 }
 
@@ -24,6 +40,7 @@ fn script(shell: Shell, program: Program) -> String {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command_line, &name, &mut script);
     let script = String::from_utf8_lossy(&script).trim_end().to_owned();
+    let script = stream_names::added_to(script, shell, program, &name);
     match shell {
         Shell::Bash => with_one_name_for_each_command(&script, &name),
         Shell::Zsh => with_colons_in_value_names(&script, &command_line),

@@ -1,0 +1,57 @@
+"""The list of streams, a repeated `streams create`, and the completion of stream names."""
+
+import os
+
+import pytest
+from server import run, wait_until
+
+
+def counts(server):
+    return {row["name"]: row["messages"] for row in server.shown("streams", "list") if row["name"][0] != "_"}
+
+
+def test_the_list_counts_the_messages_of_all_servers_or_says_unknown(new_cluster, tmp_path):
+    a, _, c = new_cluster().start()
+    (tmp_path / "orders").write_text("tea\n" * 9)
+    a.admin("streams", "create", "empty")
+    a.admin("streams", "create", "orders", "--partitions", "3", "--replication-factor", "1")
+    a.admin("publish", "orders", "--file", tmp_path / "orders", "--round-robin")
+    a.admin("streams", "truncate", "orders", "--before", "1", "--partition", "0", "--yes")
+    assert counts(a) == {"empty": 0, "orders": 8}
+
+    wait_until(lambda: a.shown("streams", "list")[0]["name"] == "__cursors", "the released order in JSON")
+    names = [line.split()[0] for line in a.admin("streams", "list").decode().splitlines()]
+    assert names[:4] == ["STREAM", "empty", "orders", "__cursors"]
+    c.kill()
+    assert counts(a)["orders"] is None
+
+
+def test_if_not_exists_leaves_an_existing_stream_as_it_is(server):
+    assert server.shown("streams", "create", "orders", "--if-not-exists")["created"] == "orders"
+    assert server.shown("streams", "create", "orders", "--if-not-exists", "--partitions", "2") == {"exists": "orders"}
+    too_many = ["--if-not-exists", "--replication-factor", "5"]
+    assert server.shown("streams", "create", "orders", *too_many) == {"exists": "orders"}
+    assert server.try_admin("streams", "create", "returns", *too_many).returncode == 1
+    assert len(server.shown("streams", "describe", "orders")["partitions"]) == 1
+    assert server.try_admin("streams", "create", "orders").returncode == 1
+
+
+@pytest.mark.parametrize("program", ["liftbridge-admin", "liftbridge admin"])
+def test_bash_completes_the_streams_of_the_addressed_server(server, program):
+    for name in ["orders", "returns"]:
+        server.admin("streams", "create", name)
+
+    def offered(words):
+        script = f"""
+            PATH='{os.environ["LIFTBRIDGE_PROGRAMS"]}':$PATH
+            source <({program} completions bash)
+            COMP_LINE='{program} --address {server.grpc} {words}'
+            COMP_POINT=${{#COMP_LINE}}
+            $(complete -p | grep -o '_liftbridge[a-z_]*')
+            echo "${{COMPREPLY[*]}}"
+        """
+        return run("bash", "--norc", "-c", script).decode().split()
+
+    assert offered("subscribe ") == ["orders", "returns", "weather"]
+    assert offered("groups seek billing --stream ret") == ["returns"]
+    assert offered("queues create billing --streams orders,ret") == ["orders,returns"]

@@ -267,6 +267,50 @@ def test_empty_and_delete_a_stream(user, site):
     assert name.encode() not in site.admin("streams", "list")
 
 
+def test_an_emptied_stream_shows_no_messages(user, site):
+    name = f"emptied-{user.name}"
+    site.create(name, 1, 10)
+    user.page.goto(f"{site.url}/console/#stream?stream={name}")
+    user.sees("10 found")
+    user.press("Empty")
+    user.fill("Type its name", name)
+    user.press("Empty")
+    user.sees("There was nothing to search")
+    expect(user.table("Messages")).to_have_count(0)
+
+
+def test_a_user_who_may_read_one_stream_begins_at_the_streams(page, site, tmp_path):  # noqa: F811
+    (tmp_path / "password").write_text("guest-secret-word")
+    site.admin("users", "add", "guest", "--new-password-file", tmp_path / "password")
+    site.admin("acl", "add", "guest", "--allow", "read", "--stream", "weather")
+    user = Mouse(page)
+    page.goto(f"{site.url}/console/")
+    user.fill("Name (empty for a token)", "guest")
+    user.fill("Password or token", "guest-secret-word")
+    user.press("Log in")
+    expect(user.table("Streams").locator("tbody a")).to_have_text(["weather"])
+    expect(page.get_by_role("link", name="Overview")).to_have_count(0)
+
+
+def test_a_phone_shows_messages_on_its_first_screen(user):
+    user.page.set_viewport_size({"width": 390, "height": 760})
+    user.open("weather")
+    expect(user.table("Messages").get_by_role("row").nth(1)).to_be_in_viewport()
+    user.use(user.page.get_by_text("Search and live view"))
+    user.fill("Value contains", "no such text")
+    user.press("Search")
+    expect(user.table("Messages")).to_have_count(0)
+
+
+def test_servers_are_shown_with_the_ids_that_kafka_clients_get(user, site):
+    brokers = Producer(site.kafka).list_topics("orders", timeout=DEADLINE).brokers.values()
+    by_address = {f"{broker.host}:{broker.port}": broker.id for broker in brokers}
+    ids = [by_address[server.settings["LIFTBRIDGE_KAFKA_LISTEN"]] for server in site.servers]
+    assert [member["kafka_id"] for member in site.shown("cluster", "members")] == ids
+    user.go("Cluster")
+    user.sees_column("Servers", "Kafka id", [str(number) for number in ids])
+
+
 def test_export_the_result(user):
     user.open("steps")
     user.fill("Fields", "n >= 15")

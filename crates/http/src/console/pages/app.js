@@ -49,6 +49,11 @@ export class Visit {
     return this.refresh();
   }
 
+  /** Draws the whole page anew, also the parts that do not refresh themselves. */
+  async reload() {
+    if (!this.signal.aborted) await show();
+  }
+
   refresh() {
     return Promise.all(this.#refreshers.map((refresh) => refresh()));
   }
@@ -91,6 +96,9 @@ function replace(content, drawn) {
     [...content.querySelectorAll(FOCUSABLE)].find((it) => nameOf(it) === focused)?.focus({ preventScroll: true });
 }
 
+/** A client without a login still gets the overview, whose refusal asks it to log in. @param {Visit["session"]} session */
+const lacksOverview = ({ name, may }) => Boolean(name) && !may.includes("ClusterStatus");
+
 let visit = new Visit();
 
 /** Shows the page that the address names, or `instead`. @param {() => any} [instead] */
@@ -100,6 +108,7 @@ async function show(instead) {
   let content;
   try {
     own.session = await get("session");
+    if (own.page === "overview" && lacksOverview(own.session)) own.page = "streams";
     content = await (instead ?? PAGES.get(own.page))(own);
   } catch (error) {
     content = error.status === 401 ? login(error.message) : [element("h1", {}, "No page"), note(error.message, "bad")];
@@ -110,6 +119,7 @@ async function show(instead) {
   document.getElementById("logout").hidden = !name;
   document.getElementById("login").hidden = Boolean(name) || mode === "open";
   for (const it of document.querySelectorAll("header nav a")) {
+    it.toggleAttribute("hidden", it.getAttribute("href") === address("overview") && lacksOverview(own.session));
     it.ariaCurrent = it.getAttribute("href") === address(PARENTS[own.page] ?? own.page) ? "page" : null;
   }
   document.querySelector("dialog")?.close();

@@ -78,6 +78,12 @@ export function form(layout, action, ...children) {
   return element("form", { class: layout, onsubmit }, children, failure);
 }
 
+/** Folds controls away on a phone, where they would fill the screen. @param {string} title @param {...any} children */
+export function foldedOnPhone(title, ...children) {
+  if (!matchMedia("(width < 40rem)").matches) return children;
+  return element("details", { class: "folded" }, element("summary", {}, title), children);
+}
+
 /** Opens a dialog. Esc closes it. */
 export function dialog(title, ...children) {
   const made = element("dialog", { "aria-label": title, onclose: () => made.remove() }, heading(title), children);

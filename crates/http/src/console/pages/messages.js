@@ -1,7 +1,21 @@
 // The messages of a stream: a search, and the live view.
 
 import { call, get, url } from "./api.js";
-import { button, choice, element, field, fill, form, row, status, submit, table, tableRow, toned } from "./dom.js";
+import {
+  button,
+  choice,
+  element,
+  field,
+  fill,
+  foldedOnPhone,
+  form,
+  row,
+  status,
+  submit,
+  table,
+  tableRow,
+  toned,
+} from "./dom.js";
 import { openMessage } from "./message.js";
 import { count, firstLine, shortTime } from "./text.js";
 
@@ -78,7 +92,7 @@ export function messages(visit, { allowed, paused }) {
   // Reading would resume the stream, so that must be the user's choice.
   if (paused) fill(view.state, "This stream is paused. A search or the live view resumes it.");
   else view.search(filterOf(visit.parameters), startOf(visit.parameters));
-  return [controls, view.state, view.more, view.results];
+  return [foldedOnPhone("Search and live view", controls), view.state, view.more, view.results];
 }
 
 /** A table that shows the result of the newest search, or the live view. */

@@ -1,7 +1,7 @@
 // One stream: its figures, and tabs for its messages, partitions, groups and settings.
 
 import { get, streamPath } from "./api.js";
-import { button, dialog, element, link, note, paged, table, tabs } from "./dom.js";
+import { button, dialog, element, foldedOnPhone, link, note, paged, table, tabs } from "./dom.js";
 import { CHART_SECONDS, card, chart, samplesOf } from "./figures.js";
 import { LAG, groupLink } from "./groups.js";
 import { messages } from "./messages.js";
@@ -47,8 +47,9 @@ export async function stream(visit) {
       ),
     settings: () => part((it) => table("Settings", settingColumns(it, changed), it.settings)),
   };
-  const head = part((it) => [figures(it), it.missing.map((line) => note(line, "warn")), changes(it, changed)]);
-  return [element("h1", {}, name), head, bar, parts[chosen]()];
+  const head = part((it) => [figures(it), it.missing.map((line) => note(line, "warn"))]);
+  const actions = foldedOnPhone("Actions", part((it) => changes(it, changed, () => visit.reload())));
+  return [element("h1", {}, name), head, actions, bar, parts[chosen]()];
 }
 
 function figures({ name, messages: all, bytes, rates, rate_seconds, groups, settings }) {
@@ -61,7 +62,7 @@ function figures({ name, messages: all, bytes, rates, rate_seconds, groups, sett
     "div",
     { class: "cards small" },
     card(isCompacted ? "Messages, at most" : "Messages", count(all)),
-    card("Size", size(bytes)),
+    card("Size on disk", size(bytes)),
     card("Rate, last 15 minutes", `${rate(rates[0] ?? 0)}/s`, chart(samplesOf(rates, rate_seconds))),
     card(
       "Worst lag, while you watch",

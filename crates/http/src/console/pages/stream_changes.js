@@ -112,8 +112,11 @@ function lostMessages({ messages, held_back, bytes, groups, missing }) {
   ];
 }
 
-/** The buttons for what the user may do. @param {Stream} stream @param {Changed} changed */
-export function changes(stream, changed) {
+/**
+ * The buttons for what the user may do.
+ * @param {Stream} stream @param {Changed} changed @param {Changed} emptied Also reads the messages anew.
+ */
+export function changes(stream, changed, emptied) {
   const { name, subject, allowed, paused, readonly, copy, replicas, partition_count } = stream;
   const path = streamPath(name);
   /** @param {string} verb @param {string} text @param {(values: Values) => Promise<unknown>} change @param {unknown} [input] */
@@ -129,7 +132,7 @@ export function changes(stream, changed) {
   const setReadonly = () => send("PATCH", path, { readonly: !readonly });
   const empty = () => {
     const stays = note("The stream, its settings and its groups stay. New messages get the next offsets.");
-    askForName("Empty", "stream", name, () => post(`${path}/empty`).then(changed), lostMessages(stream), stays);
+    askForName("Empty", "stream", name, () => post(`${path}/empty`).then(emptied), lostMessages(stream), stays);
   };
   const remove = () => {
     const action = () => send("DELETE", path).then(() => (location.hash = address("streams")));

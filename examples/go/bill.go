@@ -17,7 +17,7 @@ const tries = 3
 
 func bill(ctx context.Context, limit int) error {
 	client, err := kgo.NewClient(
-		kgo.SeedBrokers(kafkaAddress),
+		kgo.SeedBrokers(kafkaServers...),
 		kgo.ShareGroup("shop-billing"),
 		kgo.ConsumeTopics("shop-orders"),
 		// A job's lock begins with its fetch, so the worker takes one job at a time.

@@ -14,7 +14,7 @@ import (
 
 func invoice(ctx context.Context, limit int) error {
 	session, err := kgo.NewGroupTransactSession(
-		kgo.SeedBrokers(kafkaAddress),
+		kgo.SeedBrokers(kafkaServers...),
 		kgo.ConsumerGroup("shop-invoicing"),
 		kgo.ConsumeTopics("shop-orders"),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),

@@ -23,7 +23,7 @@ func pay(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	client, err := kgo.NewClient(kgo.SeedBrokers(kafkaAddress))
+	client, err := kgo.NewClient(kgo.SeedBrokers(kafkaServers...))
 	if err != nil {
 		return err
 	}

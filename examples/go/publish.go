@@ -25,7 +25,7 @@ var orders = []Order{
 func publish(ctx context.Context) error {
 	// The client is idempotent by default, so its retries store no order twice.
 	client, err := kgo.NewClient(
-		kgo.SeedBrokers(kafkaAddress),
+		kgo.SeedBrokers(kafkaServers...),
 		kgo.DefaultProduceTopic("shop-orders"),
 	)
 	if err != nil {

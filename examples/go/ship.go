@@ -13,7 +13,7 @@ import (
 
 func ship(ctx context.Context, limit int) error {
 	client, err := kgo.NewClient(
-		kgo.SeedBrokers(kafkaAddress),
+		kgo.SeedBrokers(kafkaServers...),
 		kgo.ConsumerGroup("shop-shipping"),
 		kgo.ConsumeTopics("shop-orders"),
 		kgo.AutoCommitMarks(),

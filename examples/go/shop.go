@@ -18,7 +18,7 @@ import (
 )
 
 var (
-	kafkaAddress = cmp.Or(os.Getenv("SHOP_KAFKA"), "127.0.0.1:9092")
+	kafkaServers = strings.Split(cmp.Or(os.Getenv("SHOP_KAFKA"), "127.0.0.1:9092"), ",")
 	httpAddress  = cmp.Or(os.Getenv("SHOP_HTTP"), "http://127.0.0.1:9293")
 )
 

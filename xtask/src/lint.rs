@@ -54,6 +54,8 @@ fn javascript(files: &[&Path], folder: &Path) -> Result<Vec<Command>, Failure> {
     let config = folder.join("eslint.config.mjs");
     if !files.is_empty() {
         install(&root().join("xtask/lint/package.json"), folder, install_for_node)?;
+        // The type checker reads the types of the libraries that the example imports.
+        install_for_node(&root().join("examples/node"))?;
         fs::write(&config, ESLINT_CONFIG).map_err(|error| Failure(format!("{}: {error}", config.display())))?;
     }
     let eslint = for_files(folder.join("node_modules/.bin/eslint"), files, |eslint| {

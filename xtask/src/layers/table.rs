@@ -433,6 +433,7 @@ pub(super) const LAYERS: &[Layer] = &[
         never: &[],
     },
     Layer { name: "liftbridge-benches", may_use: MayUse::Everything, never: &[] },
+    Layer { name: "liftbridge-shop", may_use: MayUse::Only(&["liftbridge-client"]), never: &[] },
     Layer { name: "liftbridge-fuzz", may_use: MayUse::Everything, never: &[] },
     Layer { name: "xtask", may_use: MayUse::Only(&[]), never: &["tokio"] },
     // Built before the programs, so it depends on nothing.

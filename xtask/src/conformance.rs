@@ -4,6 +4,7 @@
 pub(crate) mod http;
 pub(crate) mod kafka;
 pub(crate) mod libraries;
+pub(crate) mod manual;
 pub(crate) mod operations;
 pub(crate) mod pytest;
 pub(crate) mod readme;
@@ -20,6 +21,8 @@ use crate::workspace::{Failure, build_programs, run_to_end, shown};
 pub(crate) enum Suite {
     /// Runs Kafka's clients and tools, and the bridge. Needs Python, Java, Maven, Go, Node.js and kcat.
     Kafka(kafka::KafkaArguments),
+    /// Runs the examples, and the commands of the manual. Needs Python, Node.js, Go, Java, Maven, curl and kcat.
+    Manual(manual::ManualArguments),
     /// Runs the tools of operators. Needs Python, Node.js, Chromium, promtool, helm, mandoc and systemd-analyze.
     Operations(operations::OperationsArguments),
     /// Runs the commands and programs of the README in their order. Needs Python, Go, curl and kcat.

@@ -17,6 +17,7 @@ mod other_systems;
 mod packages;
 mod released;
 mod sim;
+mod site;
 mod tidy;
 mod workspace;
 
@@ -47,6 +48,8 @@ enum Command {
     Released(released::ReleasedArguments),
     /// Makes the files of a release: archive, Debian package, image, Helm chart, list of parts and checksums.
     Dist(dist::DistArguments),
+    /// Builds the manual as a site with search, and checks its links. Needs mdBook.
+    Site(site::SiteArguments),
     /// Checks the conventions that no lint knows: module docs, sizes, sleeps in tests, impure calls in pure crates.
     Tidy,
     /// Runs linters and type checkers on new Python, Go, shell and JavaScript files. Needs their tools, shellcheck and
@@ -83,6 +86,7 @@ fn main() -> ExitCode {
         Command::Packages => packages::run(),
         Command::Released(arguments) => released::run(arguments),
         Command::Dist(arguments) => dist::run(&arguments),
+        Command::Site(arguments) => site::run(&arguments),
         Command::Tidy => tidy::run(),
         Command::Lint => lint::run(),
         Command::Bench(arguments) => bench::run(&arguments),
@@ -97,6 +101,9 @@ fn main() -> ExitCode {
         }
         Command::Conformance { suite: Some(conformance::Suite::Readme(arguments)) } => {
             conformance::readme::run(&arguments)
+        }
+        Command::Conformance { suite: Some(conformance::Suite::Manual(arguments)) } => {
+            conformance::manual::run(&arguments)
         }
         Command::Console(arguments) => conformance::operations::console(&arguments),
         Command::UpgradeTest(arguments) => conformance::operations::upgrade(&arguments),

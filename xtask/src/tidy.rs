@@ -3,7 +3,8 @@
 
 mod bindings;
 mod functions;
-mod links;
+mod guide_size;
+pub(crate) mod links;
 mod mask;
 mod ratchet;
 mod rules;
@@ -15,11 +16,12 @@ use std::path::{Path, PathBuf};
 
 use crate::workspace::{Failure, root};
 use bindings::TupleBindings;
+use guide_size::GuideSize;
 use ratchet::Ratchet;
 use source::Source;
 
 /// The directories with our own code.
-const FOLDERS: &[&str] = &["crates", "proto", "bins", "tests", "benches", "xtask", "fuzz"];
+const FOLDERS: &[&str] = &["crates", "proto", "bins", "tests", "benches", "xtask", "fuzz", "examples/rust"];
 /// Generated code, which is not checked.
 const GENERATED: &str = "proto/src/generated";
 /// The file with the exceptions from the size limits. They may only shrink.
@@ -33,6 +35,7 @@ pub(crate) fn run() -> Result<(), Failure> {
     let mut ratchet =
         Ratchet::parse(&ratchet_text).map_err(|line| Failure(format!("{RATCHET}: cannot read `{line}`")))?;
     let mut bindings = TupleBindings::default();
+    let mut guide_size = GuideSize::default();
     let mut findings = Vec::new();
     for path in source_files(&root).map_err(failed)? {
         let name = path.strip_prefix(&root).unwrap_or(&path).to_string_lossy().into_owned();
@@ -40,6 +43,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         if path.extension().is_some_and(|extension| extension == "md") {
             findings.extend(rules::check_document(&name, &text));
             findings.extend(links::check(&root, &name, &text));
+            guide_size.add(&name, &text);
             continue;
         }
         let source = Source::new(&name, text);
@@ -48,6 +52,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         findings.extend(bindings.check(&source));
     }
     findings.extend(bindings.total());
+    findings.extend(guide_size.finding());
     findings.extend(ratchet.unused());
     if findings.is_empty() { Ok(()) } else { Err(Failure(format!("tidy\n  {}", findings.join("\n  ")))) }
 }

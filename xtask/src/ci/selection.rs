@@ -58,7 +58,8 @@ mod tests {
 
     #[test]
     fn a_changed_path_pulls_in_its_suites_and_no_others() {
-        assert_eq!(pulled_in_by("docs/kafka.md"), [""; 0]);
+        assert_eq!(pulled_in_by("CHANGELOG.md"), [""; 0]);
+        assert_eq!(pulled_in_by("docs/kafka.md"), ["conformance-manual"]);
         assert_eq!(pulled_in_by("conformance/kafka/test_groups.py"), ["conformance-kafka"]);
         assert_eq!(pulled_in_by("compose.cluster.yaml"), ["conformance-operations"]);
         assert_eq!(

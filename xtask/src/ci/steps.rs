@@ -7,9 +7,11 @@ use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::runner::{Lane, Step};
-use crate::conformance::{http, kafka, operations, pytest, readme, security};
+use crate::conformance::{http, kafka, manual, operations, pytest, readme, security};
 use crate::workspace::{Failure, build_programs, cargo, output_of, root, run as run_command, shown, target_directory};
-use crate::{all_tests, cluster_test, conformance, dist, layers, lint, other_systems, packages, released, sim, tidy};
+use crate::{
+    all_tests, cluster_test, conformance, dist, layers, lint, other_systems, packages, released, sim, site, tidy,
+};
 
 // A step names some of these groups. It joins the quick tier if a changed path begins with one of their prefixes.
 const STORAGE: &[&str] = &[
@@ -86,7 +88,8 @@ const GO_CLIENTS: &[&str] = &[
     "tests/src/bin/go_conformance.rs",
 ];
 const README_COMMANDS: &[&str] =
-    &["README.md", "bins/", "xtask/install/", "crates/client/examples/", "conformance/readme/"];
+    &["README.md", "docs/grpc.md", "bins/", "xtask/install/", "crates/client/examples/", "conformance/readme/"];
+const MANUAL: &[&str] = &["docs/", "examples/", "bins/", "conformance/manual/"];
 const LIBRARIES: &[&str] = &[
     "crates/client/",
     "crates/commitlog/",
@@ -121,6 +124,7 @@ pub(super) const PREPARATION: &[Lane] = &[
         Step::quick("format", || done(run_cargo(&["fmt", "--all", "--", "--check"]))),
         Step::quick("tidy", || done(tidy::run())),
         Step::quick("layers", || done(layers::run())),
+        Step::quick("site", || done(site::run(&Default::default()))).needing(&["mdbook"]),
         Step::quick("build-programs", || {
             done(run_cargo(&["build", "--workspace", "--bins", "--examples", "--locked"]))
         }),
@@ -129,10 +133,11 @@ pub(super) const PREPARATION: &[Lane] = &[
     &[Step::full("libraries", &[], || done(pytest::install_for_all())).needing(&["mvn"])],
 ];
 
-/// The README's commands need cargo's lock, so they run before the background takes it.
-pub(super) const README: &[Lane] =
-    &[&[Step::full("conformance-readme", &[README_COMMANDS], || done(readme::run(&Default::default())))
-        .needing(&["kcat"])]];
+/// These need the server's usual ports, and the README's commands need cargo's lock. So they run before all others.
+pub(super) const README: &[Lane] = &[&[
+    Step::full("conformance-readme", &[README_COMMANDS], || done(readme::run(&Default::default()))).needing(&["kcat"]),
+    Step::full("conformance-manual", &[MANUAL], || done(manual::run(&Default::default()))).needing(&["kcat", "mvn"]),
+]];
 
 /// The steps that may be delayed. Those that need cargo's lock share a lane.
 pub(super) const BACKGROUND: &[Lane] = &[

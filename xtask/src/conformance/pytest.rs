@@ -7,7 +7,7 @@ use super::libraries::{Installer, install, install_for_java, install_for_node, i
 use crate::workspace::{Failure, build_programs, root, target_directory};
 
 /// The folders of the suites.
-const SUITES: [&str; 5] = ["readme", "http", "security", "operations", "kafka"];
+const SUITES: [&str; 6] = ["readme", "manual", "http", "security", "operations", "kafka"];
 
 /// A kind of libraries: the file that lists them in a suite, and the folder that gets them.
 struct Libraries {
@@ -44,7 +44,7 @@ pub(crate) fn install_for_all() -> Result<(), Failure> {
     SUITES.into_iter().try_for_each(install_for)
 }
 
-fn install_for(suite: &str) -> Result<(), Failure> {
+pub(super) fn install_for(suite: &str) -> Result<(), Failure> {
     for libraries in LIBRARIES {
         let list = root().join("conformance").join(suite).join(libraries.list);
         if list.exists() {

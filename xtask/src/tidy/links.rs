@@ -3,8 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-/// Every page of `docs` must have a link in it.
-const INDEX: &str = "docs/README.md";
+/// Every page of `docs` must have a link in one of these two.
+pub(crate) const INDEX: &str = "docs/README.md";
+pub(crate) const INTERNALS_INDEX: &str = "docs/internals/README.md";
 
 /// Every problem of the document at `name`, one line each.
 pub(super) fn check(root: &Path, name: &str, text: &str) -> Vec<String> {
@@ -19,10 +20,11 @@ pub(super) fn check(root: &Path, name: &str, text: &str) -> Vec<String> {
             findings.push(format!("{name}: the link to `{target}` leads nowhere"));
         }
     }
-    if let Some(page) = name.strip_prefix("docs/").filter(|_| name != INDEX)
-        && !targets(&fs::read_to_string(root.join(INDEX)).unwrap_or_default()).contains(&page)
+    let index = if name.starts_with("docs/internals/") { INTERNALS_INDEX } else { INDEX };
+    if let Some(page) = name.strip_prefix(index.trim_end_matches("README.md")).filter(|_| name != index)
+        && !targets(&fs::read_to_string(root.join(index)).unwrap_or_default()).contains(&page)
     {
-        findings.push(format!("{name}: is not in {INDEX}"));
+        findings.push(format!("{name}: is not in {index}"));
     }
     findings
 }
@@ -32,7 +34,8 @@ fn prose(text: &str) -> impl Iterator<Item = &str> {
     text.split("```").step_by(2).flat_map(str::lines)
 }
 
-fn targets(text: &str) -> Vec<&str> {
+/// Where the links of a document lead.
+pub(crate) fn targets(text: &str) -> Vec<&str> {
     prose(text).flat_map(|line| line.split("](").skip(1).filter_map(|rest| rest.split(')').next())).collect()
 }
 

@@ -1,7 +1,7 @@
 //! Compares servers that are already running, under the same load and in the same rounds.
 //!
 //! The order of the servers changes from round to round, and the disk is quiet before each part. Each round also
-//! measures what the machine can do at most. `docs/performance.md` describes the method.
+//! measures what the machine can do at most. `docs/internals/benchmarks.md` describes the method.
 
 mod arguments;
 mod contender;

@@ -1,4 +1,4 @@
-"""The figures of the console and of `export` in `docs/performance.md`. They need `--full`, and `-s` shows them."""
+"""Measures the console and `export`. The tests need `--full`, and `-s` shows the figures."""
 
 import json
 import subprocess

@@ -1,4 +1,4 @@
-"""The figures of tiered storage in `docs/performance.md`. They need `--full` and a quiet machine. `-s` shows them."""
+"""The figures of tiered storage in `docs/internals/benchmarks.md`. They need `--full` and a quiet machine. `-s` shows them."""
 
 import os
 import tempfile

@@ -1,5 +1,5 @@
-"""Runs the commands and programs of the README in their order, against one demo on its usual ports. Then it runs
-the examples again, against the server that keeps its data.
+"""Runs the commands and programs of the README and of `docs/grpc.md` in their order, against one demo on its usual
+ports. Then it runs the examples twice more, against the server that keeps its data.
 
 A `text` block must be the output of the block before it. Without `--full`, the programs under test stand in for those
 that `cargo demo` and `cargo setup` would build.
@@ -90,11 +90,10 @@ class Reader:
                 output = getattr(self, language)(code)
                 if language in ["rust", "go"]:
                     assert output == "hello\n"
-        self.check_greetings()
 
-    def check_greetings(self):
+    def check_greetings(self, count):
         for language in ["rust", "go", "python"]:
-            assert self.terminal.run(f"liftbridge-admin subscribe greetings-{language} --values") == "hello\n"
+            assert self.terminal.run(f"liftbridge-admin subscribe greetings-{language} --values") == "hello\n" * count
 
     def sh(self, code):
         lines = (line.split("  #")[0].strip() for line in code.splitlines())
@@ -115,7 +114,7 @@ class Reader:
 
     def rust(self, code):
         example = (ROOT / "crates/client/examples/greetings.rs").read_text()
-        assert example.split("\n\n", 1)[1] == code, "the example is the README's program, after its comment"
+        assert example.split("\n\n", 1)[1] == code, "the example is the page's program, after its comment"
         return self.terminal.run(f"'{os.environ['LIFTBRIDGE_PROGRAMS']}/examples/greetings'")
 
     def go(self, code):
@@ -128,25 +127,29 @@ class Reader:
         return self.terminal.run(f"'{sys.executable}' '{self.folder}/main.py'")
 
 
+def blocks_of(page):
+    return re.findall(r"^```(\w*)\n(.*?)^```$", page.read_text(), re.MULTILINE | re.DOTALL)
+
+
 def test_the_readme_works_from_top_to_bottom(request, tmp_path):
     is_full = request.config.getoption("--full")
     terminal = Terminal(ROOT, Path(os.environ["LIFTBRIDGE_PROGRAMS"]))
     if is_full:
         terminal.run(f"git clone --quiet . '{tmp_path}/clone'")
         terminal = Terminal(tmp_path / "clone", tmp_path / "installed/bin")
-    readme = (terminal.directory / "README.md").read_text()
-    blocks = re.findall(r"^```(\w*)\n(.*?)^```$", readme, re.MULTILINE | re.DOTALL)
-    assert {language for language, _ in blocks} == {"sh", "rust", "go", "python", "text"}
-    *with_demo, (_, start_server) = blocks
+    *with_demo, (_, start_server) = blocks_of(terminal.directory / "README.md")
+    with_demo += blocks_of(terminal.directory / "docs/grpc.md")
+    assert {language for language, _ in with_demo} == {"sh", "rust", "go", "python", "text"}
     with ExitStack() as cleanup:
         reader = Reader(terminal, tmp_path, is_full, cleanup)
         reader.follow(with_demo)
+        reader.check_greetings(1)
     examples = [(language, code) for language, code in with_demo if not code.startswith("cargo ")]
     with terminal.server(start_server, tmp_path):
         # The first example reads the demo's sample.
-        reader.follow(examples[1:])
+        reader.follow(examples[1:] * 2)
     with terminal.server(start_server, tmp_path):
-        reader.check_greetings()
+        reader.check_greetings(2)
 
 
 def test_cargo_install_gives_programs_that_run_the_demo_elsewhere(request, tmp_path):

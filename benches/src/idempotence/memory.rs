@@ -33,7 +33,7 @@ pub(super) fn measure(scale: &Scale, runtime: &Runtime) -> Result<Vec<Row>, Fail
     };
     let cases: [(&str, u64, Numbered, Option<Bound>); 2] = [
         ("producers", scale.producers, of_own_producer, Some(PRODUCERS_BOUND)),
-        // The process takes more for ids than their limit counts: see docs/performance.md.
+        // The process takes more for ids than their limit counts: see docs/internals/benchmarks.md.
         ("message ids", scale.producers * IDS_FOR_EACH_PRODUCER, with_id, None),
     ];
     let mut rows = Vec::new();

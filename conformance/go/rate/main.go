@@ -1,5 +1,5 @@
 // Command rate publishes messages with the unchanged Go client's PublishAsync, reads them back with Subscribe, and prints
-// the rates and the server's processor time for each message. docs/performance.md has its results.
+// the rates and the server's processor time for each message. docs/internals/benchmarks.md has its results.
 package main
 
 import (

@@ -95,8 +95,8 @@ pub struct LinkedStream {
     pub facts: Vec<LinkFact>,
 }
 
-/// One thing that a change of links has done, or that their status reports. `docs/links.md` lists the kinds and
-/// their fields. A field that does not apply is `None`.
+/// One thing that a change of links has done, or that their status reports. `docs/internals/links.md` lists the kinds
+/// and their fields. A field that does not apply is `None`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LinkFact {

@@ -182,9 +182,9 @@ async fn visit(user: &mut User<'_>, sizes: &[usize]) -> Vec<String> {
     failures
 }
 
-/// The sum in the section "Memory" of `docs/limits.md`, without the parts that this row has no use for.
+/// The sum in the section "Memory" of `docs/internals/limits.md`, without the parts that this row has no use for.
 fn memory_bound(form: &Form, row: &Row, connections: usize) -> u64 {
-    let manual = include_str!("../../../docs/limits.md").split_once("\n## Memory\n").unwrap().1;
+    let manual = include_str!("../../../docs/internals/limits.md").split_once("\n## Memory\n").unwrap().1;
     let part = |words: &str, bytes: u64| {
         assert!(manual.contains(words), "the manual's sum no longer has {words:?}");
         bytes

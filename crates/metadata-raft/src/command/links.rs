@@ -9,7 +9,8 @@ use crate::state::{LinkEntry, LinkedPartition};
 /// The feature level from which a cluster may have links, or be the source of one.
 pub const LINKS_LEVEL: u32 = 15;
 
-/// The feature level from which links store what a whole application needs for a failover. `docs/upgrades.md` lists it.
+/// The feature level from which links store what a whole application needs for a failover. `docs/internals/upgrades.md`
+/// lists it.
 pub const FAILOVER_LEVEL: u32 = 18;
 
 /// A change of links. It is stale unless each of its entries names the present version.

@@ -114,7 +114,8 @@ mod tests {
 
     #[test]
     fn the_list_of_limits_has_the_defaults_of_its_settings() {
-        let rows = include_str!("../../../../docs/limits.md").lines().map(|row| Vec::from_iter(row.split(" | ")));
+        let pages = [include_str!("../../../../docs/limits.md"), include_str!("../../../../docs/internals/limits.md")];
+        let rows = pages.into_iter().flat_map(str::lines).map(|row| Vec::from_iter(row.split(" | ")));
         let mut compared = 0;
         for row in rows.filter(|cells| cells.len() > 3 && cells[1].starts_with('`') && cells[2].starts_with('`')) {
             let key = crate::config::keys::find(row[2].trim_matches('`'));

@@ -12,7 +12,7 @@ pub(super) const KEYS: &[Key] = &[
         "logging.slow.requests",
         ANY_TIME,
         "1s",
-        "Calls and batches that take this long are logged, at most 10 a second. 0 = none.",
+        "Calls and batches that take this long are logged, at most once a second for each kind. 0 = none.",
     ),
     works("logging.recovery", Kind::Flag, "false", "Log in detail how partitions are opened."),
     works("logging.raft", Kind::Flag, "false", "Log in detail how metadata is agreed on."),

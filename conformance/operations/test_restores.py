@@ -284,6 +284,7 @@ def test_the_name_of_a_backup_chooses_among_the_clusters_of_a_store(folder, old,
     third = tiered(folder, "third")
     restore = ["restore", "--from", folder.url, "--yes", "--backup"]
     assert "name one with --cluster" in refusal(third, *restore, "daily")
+    assert "name one with --cluster" in refusal(third, *restore, "monday", "--adopt")
     unknown = refusal(third, *restore, "?")
     assert "no such backup" in unknown and "(backups: daily, monday)" in unknown
     third.admin(*restore, "monday")

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use liftbridge_tiered_storage::{Folder, Store, clusters_in, is_legal_backup_name};
 
-use super::Restore;
+use super::{Restore, RestoreMode};
 use crate::errors::ArchiveCallError::{self, Refused};
 
 /// A refusal travels in a header, so it names only so many backups of each cluster.
@@ -52,8 +52,10 @@ pub(super) async fn choose_cluster(
 
 impl Source {
     fn fits(&self, request: &Restore) -> bool {
+        // Adopting closes an archive, so the name of a backup is too little to choose one that may be a neighbour's.
+        let backup = request.backup.as_ref().filter(|_| request.mode != RestoreMode::Adopt);
         request.cluster_id.as_ref().is_none_or(|wanted| *wanted == self.cluster_id)
-            && request.backup.as_ref().is_none_or(|wanted| self.backups.contains(wanted))
+            && backup.is_none_or(|wanted| self.backups.contains(wanted))
     }
 
     /// Names often end with a date, so the last ones are shown.

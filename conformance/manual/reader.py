@@ -1,6 +1,7 @@
 """Follows the steps of a page as its reader would: in one shell, with further terminals for what keeps running."""
 
 import os
+import re
 import signal
 import subprocess
 import time
@@ -31,7 +32,8 @@ class Terminal:
             )
 
     def output(self) -> str:
-        return self.log.read_text(errors="replace")
+        # Maven writes colour codes even into a file.
+        return re.sub(r"\x1b\[[0-9;]*m", "", self.log.read_text(errors="replace"))
 
     def wait_for(self, step: Step) -> None:
         deadline = time.monotonic() + OUTPUT_DEADLINE

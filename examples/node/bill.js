@@ -7,7 +7,7 @@ export const TRIES = 3;
 
 /** @param {{ customer: string, cents: number }} order */
 function charge({ customer, cents }) {
-  if (cents <= 0) throw new Error('the amount must be positive');
+  if (!(cents > 0)) throw new Error('the amount must be positive');
   console.log(`billed ${customer} ${cents} cents`);
 }
 

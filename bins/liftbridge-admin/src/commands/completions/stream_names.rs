@@ -65,7 +65,7 @@ fn is_offered(name: &str, current: &str) -> bool {
 
 fn connection_if_stream_follows(program: Program, before: &[String]) -> Option<ConnectionArguments> {
     let mut command_line = (program.command_line)().ignore_errors(true);
-    let words = before.iter().map(|word| with_home(word)).chain([PLACEHOLDER.into()]);
+    let words = before.iter().map(|word| with_home(word.trim_matches(['"', '\'']))).chain([PLACEHOLDER.into()]);
     let parsed = command_line.try_get_matches_from_mut(words).ok()?;
     let mut parent = &command_line;
     let mut command = &command_line;

@@ -7,7 +7,7 @@ pub(crate) struct StreamNameArguments {
     /// Name of the stream.
     #[arg(value_name = "NAME")]
     positional: Option<String>,
-    /// Name of the stream, for lines that name everything.
+    /// Name of the stream, as an alternative to the argument.
     #[arg(long = "name", value_name = "NAME")]
     named: Option<String>,
 }

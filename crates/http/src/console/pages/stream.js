@@ -48,8 +48,9 @@ export async function stream(visit) {
     settings: () => part((it) => table("Settings", settingColumns(it, changed), it.settings)),
   };
   const head = part((it) => [figures(it), it.missing.map((line) => note(line, "warn"))]);
-  const actions = foldedOnPhone("Actions", part((it) => changes(it, changed, () => visit.reload())));
-  return [element("h1", {}, name), head, actions, bar, parts[chosen]()];
+  // The head shows a failed refresh already.
+  const [, actions] = part((it) => changes(it, changed, () => visit.reload()));
+  return [element("h1", {}, name), head, foldedOnPhone("Actions", actions), bar, parts[chosen]()];
 }
 
 function figures({ name, messages: all, bytes, rates, rate_seconds, groups, settings }) {

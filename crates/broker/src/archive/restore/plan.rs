@@ -7,7 +7,7 @@ use liftbridge_metadata_raft::{ArchiveLocation, Catalogue, CataloguedStream};
 use liftbridge_tiered_storage::{Archives, Folder};
 use liftbridge_types::{ArchivePointer, SettingOverrides, StreamName, Subject, Timestamp, TopicConfigs, matches_name};
 
-use super::source::choose_cluster;
+use super::source::{Wanted, choose_cluster};
 use super::state::{Origin, State};
 use super::{Restore, RestoreMode, Restored, RestoredStream};
 use crate::errors::ArchiveCallError::{self, Refused};
@@ -51,7 +51,14 @@ impl Plan {
         let (stores, own_id) =
             (&node.replicas.archive.config.stores, node.member.metadata.state().cluster_id().to_owned());
         let store = stores.open(&request.url).map_err(Refused)?;
-        let cluster_id = choose_cluster(&store, &request, &own_id).await?;
+        let wanted = Wanted {
+            url: &request.url,
+            cluster_id: request.cluster_id.as_ref(),
+            // Adopting closes an archive. So a backup's name must not choose one, which may be a neighbour's.
+            backup: request.backup.as_ref().filter(|_| request.mode != RestoreMode::Adopt),
+            streams: &request.streams,
+        };
+        let cluster_id = choose_cluster(&store, &wanted, &own_id).await?;
         if cluster_id == own_id && !matches!(request.mode, RestoreMode::Refer | RestoreMode::Copy) {
             return Err(Refused("this is the cluster's own archive: it can be neither adopted nor mounted".to_owned()));
         }

@@ -4,11 +4,19 @@ use std::sync::Arc;
 
 use liftbridge_tiered_storage::{Folder, Store, clusters_in, is_legal_backup_name};
 
-use super::{Restore, RestoreMode};
 use crate::errors::ArchiveCallError::{self, Refused};
 
 /// A refusal travels in a header, so it names only so many backups of each cluster.
 const SHOWN_BACKUPS_MAX: usize = 10;
+
+/// What a restore says about the cluster that it wants.
+pub(super) struct Wanted<'a> {
+    pub(super) url: &'a str,
+    pub(super) cluster_id: Option<&'a String>,
+    pub(super) backup: Option<&'a String>,
+    /// Empty if all are restored.
+    pub(super) streams: &'a [String],
+}
 
 struct Source {
     cluster_id: String,
@@ -18,12 +26,12 @@ struct Source {
 /// The id of the cluster that the request means.
 pub(super) async fn choose_cluster(
     store: &Arc<dyn Store>,
-    request: &Restore,
+    request: &Wanted<'_>,
     own_id: &str,
 ) -> Result<String, ArchiveCallError> {
-    let url = &request.url;
+    let url = request.url;
     let clusters = clusters_in(store).await?;
-    match (&request.cluster_id, &clusters[..]) {
+    match (request.cluster_id, &clusters[..]) {
         (_, []) => return Err(Refused(format!("{url} has no archive: check the bucket and its prefix"))),
         (Some(wanted), _) if clusters.contains(wanted) => return Ok(wanted.clone()),
         (None, [only]) => return Ok(only.clone()),
@@ -51,11 +59,9 @@ pub(super) async fn choose_cluster(
 }
 
 impl Source {
-    fn fits(&self, request: &Restore) -> bool {
-        // Adopting closes an archive, so the name of a backup is too little to choose one that may be a neighbour's.
-        let backup = request.backup.as_ref().filter(|_| request.mode != RestoreMode::Adopt);
-        request.cluster_id.as_ref().is_none_or(|wanted| *wanted == self.cluster_id)
-            && backup.is_none_or(|wanted| self.backups.contains(wanted))
+    fn fits(&self, request: &Wanted<'_>) -> bool {
+        request.cluster_id.is_none_or(|wanted| *wanted == self.cluster_id)
+            && request.backup.is_none_or(|wanted| self.backups.contains(wanted))
     }
 
     /// Names often end with a date, so the last ones are shown.

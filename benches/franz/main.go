@@ -1,8 +1,8 @@
 // Command franz drives any server of Kafka's protocol with franz-go, for `cargo xtask bench versus`.
 //
 // Each call does one step: create, publish, read or delete. The steps publish and read print one line with the
-// seconds, the messages and the bytes. The time begins when the clients are connected. With a rate, publish adds the
-// median and the 99th percentile of the waits for an ack, in seconds.
+// seconds, the messages, the bytes and the requests. The time begins when the clients are connected. With a rate,
+// publish adds the median and the 99th percentile of the waits for an ack, in seconds.
 package main
 
 import (
@@ -14,6 +14,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -61,8 +62,19 @@ func main() {
 	}
 }
 
+// requestCounter counts the requests that move records.
+type requestCounter struct{ atomic.Int64 }
+
+var requests requestCounter
+
+func (counter *requestCounter) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
+	if key == kmsg.Produce.Int16() || key == kmsg.Fetch.Int16() {
+		counter.Add(1)
+	}
+}
+
 func connect(ctx context.Context, options ...kgo.Opt) (*kgo.Client, error) {
-	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(*address))...)
+	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(*address), kgo.WithHooks(&requests))...)
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +104,21 @@ func create(ctx context.Context) error {
 	for !arePartitionsServed(ctx, client) && ctx.Err() == nil {
 		time.Sleep(100 * time.Millisecond)
 	}
-	return ctx.Err()
+	return publishFirstRecords(ctx)
+}
+
+// publishFirstRecords gives each partition a record without a value. Liftbridge creates a partition's files with its
+// first record, and Kafka with the topic. That work must not count as publishing for either.
+func publishFirstRecords(ctx context.Context) error {
+	client, err := connect(ctx, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	if err != nil {
+		return err
+	}
+	records := make([]*kgo.Record, *partitions)
+	for number := range records {
+		records[number] = &kgo.Record{Topic: *topic, Partition: int32(number)}
+	}
+	return client.ProduceSync(ctx, records...).FirstErr()
 }
 
 func arePartitionsServed(ctx context.Context, client *kgo.Client) bool {
@@ -201,8 +227,11 @@ func read(ctx context.Context) error {
 			return err
 		}
 		fetches.EachRecord(func(record *kgo.Record) {
-			count++
-			bytes += len(record.Value)
+			// The first record of each partition is not part of the load.
+			if record.Offset > 0 {
+				count++
+				bytes += len(record.Value)
+			}
 		})
 	}
 	report(begun, count, bytes, nil)
@@ -224,8 +253,8 @@ func remove(ctx context.Context) error {
 }
 
 func report(begun time.Time, count, bytes int, waits []time.Duration) {
-	figures := []any{time.Since(begun).Seconds(), count, bytes}
-	// In the first fifth, the clients look up the partitions and the server creates their files.
+	figures := []any{time.Since(begun).Seconds(), count, bytes, requests.Load()}
+	// In the first fifth, the clients look up the partitions.
 	if waits = waits[len(waits)/5:]; len(waits) > 0 {
 		slices.Sort(waits)
 		figures = append(figures, waits[len(waits)/2].Seconds(), waits[len(waits)*99/100].Seconds())

@@ -16,6 +16,7 @@ mod markdown;
 mod proc_files;
 mod ratio;
 mod report;
+mod request_costs;
 mod rounds;
 mod spread;
 

@@ -9,7 +9,7 @@ use tokio::runtime::Handle;
 
 use crate::Failure;
 use crate::versus::contender::Contender;
-use crate::versus::franz::{Franz, Program, SHAPES, Server};
+use crate::versus::franz::{Franz, Length, Program, SHAPES, Server, Shape};
 use crate::versus::jetstream::JetStream;
 use crate::versus::kafka::{Kafka, KafkaAck};
 use crate::versus::liftbridge::{Liftbridge, Way};
@@ -48,6 +48,14 @@ pub struct VersusArguments {
     /// The replicas of each partition. With more than one, the servers are clusters, and only franz-go drives them.
     #[arg(long, default_value_t = 1, requires = "liftbridge_kafka")]
     replicas: u16,
+    /// Also measures each shape of franz-go with 4 GiB. A short run ends before a server that does not sync has to
+    /// write to the disk.
+    #[arg(long, requires = "liftbridge_kafka")]
+    lasting: bool,
+    /// Counts the syncs, system calls, sleeps and page faults of the servers for each request of franz-go. It needs
+    /// `perf` and root. Counting slows the servers down, so take rates from another run.
+    #[arg(long, requires_all = ["liftbridge_kafka", "server_processes"])]
+    counts: bool,
     /// Leaves out the ways to publish whose names have this text. Can be repeated.
     #[arg(long, value_name = "TEXT")]
     skip: Vec<String>,
@@ -128,12 +136,21 @@ impl VersusArguments {
         let mut lineup = Lineup { contenders: Vec::new(), pairs: Vec::new() };
         let (Some(api), Some(address)) = (&self.liftbridge, &self.liftbridge_kafka) else { return Ok(lineup) };
         let (program, client) = (Rc::new(Program::build()?), runtime.block_on(Client::builder([api]).connect())?);
-        for shape in SHAPES {
+        let lasting = SHAPES.into_iter().filter_map(Shape::lasting).filter(|_| self.lasting);
+        for shape in SHAPES.into_iter().chain(lasting) {
             let mut add = |server, address: &String| {
-                let (program, address, load, replicas) =
-                    (Rc::clone(&program), address.clone(), shape.load(load), self.replicas);
-                let franz =
-                    Franz { program, server, address, shape, load, replicas, topic: String::new(), ack_waits: None };
+                let franz = Franz {
+                    program: Rc::clone(&program),
+                    server,
+                    address: address.clone(),
+                    shape,
+                    load: shape.load(load),
+                    replicas: self.replicas,
+                    topic: String::new(),
+                    ack_waits: None,
+                    counted_processes: if self.counts { self.server_processes.clone() } else { Vec::new() },
+                    request_costs: None,
+                };
                 let names = Names { publishing: franz.publishing(), reading: franz.reading() };
                 lineup.contenders.push(Box::new(franz));
                 names
@@ -143,13 +160,15 @@ impl VersusArguments {
             let least = least.chain(self.least_without_disk.iter().map(|address| (false, address)));
             let least = Vec::from_iter(least.map(|(syncs, address)| add(Server::Least { syncs }, address).publishing));
             let Some(address) = &self.kafka else { continue };
-            let (kafka, flushed) = (add(Server::Kafka, address), add(Server::FlushedKafka, address));
+            let kafka = add(Server::Kafka, address);
+            // A Kafka that syncs puts nothing off, so a lasting load would only take long.
+            let flushed = (shape.length != Length::Lasting).then(|| add(Server::FlushedKafka, address).publishing);
             let pair = |ours: Option<&String>, theirs: Option<&String>| {
                 Some(Pair { ours: ours?.clone(), theirs: theirs?.clone() })
             };
             let pairs = [
                 pair(Some(&ours.publishing), Some(&kafka.publishing)),
-                pair(Some(&ours.publishing), Some(&flushed.publishing)),
+                pair(Some(&ours.publishing), flushed.as_ref()),
                 pair(ours.reading.as_ref(), kafka.reading.as_ref()),
             ];
             let of_least = least.iter().map(|least| pair(Some(least), Some(&kafka.publishing)));

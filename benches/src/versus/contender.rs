@@ -8,6 +8,7 @@ use tokio::time::timeout;
 
 use crate::Failure;
 use crate::versus::load::Load;
+use crate::versus::request_costs::RequestCosts;
 
 /// Work that takes longer has failed: a server waits for messages that it never got, or it is too slow for the number
 /// of messages.
@@ -33,6 +34,11 @@ pub(super) trait Contender {
 
     /// How long the messages of the last [`Self::publish`] have waited for their acks, if that was measured.
     fn ack_waits(&self) -> Option<AckWaits> {
+        None
+    }
+
+    /// What a request of the last [`Self::publish`] or [`Self::read`] has cost the servers, if that was counted.
+    fn request_costs(&self) -> Option<RequestCosts> {
         None
     }
 

@@ -71,6 +71,7 @@ mod tests {
             messages: 1,
             elapsed: Duration::from_secs(seconds),
             ack_waits: None,
+            request_costs: None,
             usage,
         };
         Series { name: name.to_owned(), work: Work::Read, samples: (0..).zip(seconds).map(sample).collect() }

@@ -11,6 +11,7 @@ use crate::versus::limits::{LimitRates, NAMES};
 use crate::versus::load::Load;
 use crate::versus::markdown::{figure, write_table};
 use crate::versus::ratio::{Pair, Ratio};
+use crate::versus::request_costs::RequestCosts;
 use crate::versus::rounds::{Rounds, Sample, Series, Work};
 use crate::versus::spread::Spread;
 
@@ -42,6 +43,7 @@ struct Row {
     flushes: Option<Spread>,
     median_wait_ms: Option<Spread>,
     percentile_99_ms: Option<Spread>,
+    request_costs: Option<RequestCosts>,
     remarks: Vec<String>,
     samples: Vec<Measured>,
 }
@@ -101,6 +103,7 @@ impl Row {
             flushes: Spread::of(samples.iter().filter_map(|sample| sample.usage.flushes.map(to_f64))),
             median_wait_ms: wait(|waits| waits.median),
             percentile_99_ms: wait(|waits| waits.percentile_99),
+            request_costs: RequestCosts::median(&Vec::from_iter(samples.iter().filter_map(|it| it.request_costs))),
             remarks: remarks(series),
             samples: samples.iter().map(Measured::new).collect(),
         }
@@ -173,6 +176,11 @@ impl fmt::Display for Report {
             write_table(f, Ratio::HEAD, &self.ratios.iter().map(Ratio::cells).collect::<Vec<_>>())?;
             writeln!(f)?;
         }
+        let costs = Vec::from_iter(self.rows.iter().filter_map(|row| Some(row.request_costs?.cells(&row.name))));
+        if !costs.is_empty() {
+            write_table(f, RequestCosts::HEAD, &costs)?;
+            writeln!(f)?;
+        }
         let cells = |limit: &Limit| {
             let megabytes = |rate: f64| figure(rate / 1e6);
             let rates = limit.bytes_per_second.map(|rates| {
@@ -205,7 +213,7 @@ mod tests {
     fn sample(flushes: u64, others_share: f64) -> Sample {
         let (others_share, flushes) = (Some(others_share), Some(flushes));
         let usage = Usage { client_seconds: 0.5, server_seconds: Some(0.25), others_share, flushes };
-        Sample { round: 0, messages: 10, elapsed: Duration::from_secs(1), ack_waits: None, usage }
+        Sample { round: 0, messages: 10, elapsed: Duration::from_secs(1), ack_waits: None, request_costs: None, usage }
     }
 
     fn row(work: Work, samples: Vec<Sample>) -> Row {

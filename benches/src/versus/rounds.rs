@@ -7,6 +7,7 @@ use crate::figures::{per_second, to_f64};
 use crate::versus::contender::{AckWaits, Contender, Durability, Offer};
 use crate::versus::counters::{Counters, Usage};
 use crate::versus::limits::{LimitRates, Limits};
+use crate::versus::request_costs::RequestCosts;
 
 /// What a row of the report measures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +25,7 @@ pub(super) struct Sample {
     pub(super) messages: u64,
     pub(super) elapsed: Duration,
     pub(super) ack_waits: Option<AckWaits>,
+    pub(super) request_costs: Option<RequestCosts>,
     pub(super) usage: Usage,
 }
 
@@ -114,13 +116,15 @@ impl Rounds {
             let before = Counters::now(server_processes)?;
             let elapsed = work()?;
             let usage = Counters::now(server_processes)?.since(&before);
-            Ok::<_, Failure>(Sample { round, messages, elapsed, ack_waits: None, usage })
+            Ok::<_, Failure>(Sample { round, messages, elapsed, ack_waits: None, request_costs: None, usage })
         };
         let published = sample(&mut || contender.publish())?;
-        let published = Sample { ack_waits: contender.ack_waits(), ..published };
+        let published =
+            Sample { ack_waits: contender.ack_waits(), request_costs: contender.request_costs(), ..published };
         self.series(contender.publishing(), Work::Publish(Some(durability))).samples.push(published);
         if let Some(reading) = contender.reading() {
             let read = sample(&mut || contender.read())?;
+            let read = Sample { request_costs: contender.request_costs(), ..read };
             self.series(reading, Work::Read).samples.push(read);
         }
         Ok(())

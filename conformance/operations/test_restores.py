@@ -281,8 +281,10 @@ def test_the_name_of_a_backup_chooses_among_the_clusters_of_a_store(folder, old,
     second.admin("streams", "create", "prices")
     for server, backup in [(old, "monday"), (old, "daily"), (second, "daily")]:
         server.admin("backup", "create", backup)
-    third = tiered(folder, "third")
     restore = ["restore", "--from", folder.url, "--yes", "--backup"]
+    assert "name one with --cluster" in refusal(second, *restore, "daily")
+    assert "name one with --cluster" in refusal(second, *restore, "daily", "--adopt")
+    third = tiered(folder, "third")
     assert "name one with --cluster" in refusal(third, *restore, "daily")
     assert "name one with --cluster" in refusal(third, *restore, "monday", "--adopt")
     unknown = refusal(third, *restore, "?")

@@ -54,8 +54,8 @@ impl Plan {
         let wanted = Wanted {
             url: &request.url,
             cluster_id: request.cluster_id.as_ref(),
-            // Adopting closes an archive. So a backup's name must not choose one, which may be a neighbour's.
-            backup: request.backup.as_ref().filter(|_| request.mode != RestoreMode::Adopt),
+            backup: request.backup.as_ref(),
+            mode: request.mode,
             streams: &request.streams,
         };
         let cluster_id = choose_cluster(&store, &wanted, &own_id).await?;

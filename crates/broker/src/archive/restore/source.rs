@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use liftbridge_tiered_storage::{Folder, Store, clusters_in, is_legal_backup_name};
 
+use crate::RestoreMode;
 use crate::errors::ArchiveCallError::{self, Refused};
 
 /// A refusal travels in a header, so it names only so many backups of each cluster.
@@ -14,6 +15,7 @@ pub(super) struct Wanted<'a> {
     pub(super) url: &'a str,
     pub(super) cluster_id: Option<&'a String>,
     pub(super) backup: Option<&'a String>,
+    pub(super) mode: RestoreMode,
     /// Empty if all are restored.
     pub(super) streams: &'a [String],
 }
@@ -45,9 +47,10 @@ pub(super) async fn choose_cluster(
         sources.push(Source { cluster_id, backups });
     }
     let mut fitting = Vec::from_iter(sources.iter().filter(|source| source.fits(request)));
-    // The cluster's own archive counts only if there is no other: a new cluster may have begun one in the same bucket.
+    // A new cluster may have begun an archive of its own in the same bucket. It cannot mean that one, unless it has a
+    // backup with the wanted name.
     if fitting.len() > 1 && request.streams.is_empty() {
-        fitting.retain(|source| source.cluster_id != own_id);
+        fitting.retain(|source| source.cluster_id != own_id || source.has_backup_of(request));
     }
     let problem = match fitting[..] {
         [only] => return Ok(only.cluster_id.clone()),
@@ -60,8 +63,14 @@ pub(super) async fn choose_cluster(
 
 impl Source {
     fn fits(&self, request: &Wanted<'_>) -> bool {
+        // Adopting closes an archive. So a backup's name must not choose one, which may be a neighbour's.
+        let chooses_by_backup = request.backup.is_some() && request.mode != RestoreMode::Adopt;
         request.cluster_id.is_none_or(|wanted| *wanted == self.cluster_id)
-            && request.backup.is_none_or(|wanted| self.backups.contains(wanted))
+            && (!chooses_by_backup || self.has_backup_of(request))
+    }
+
+    fn has_backup_of(&self, request: &Wanted<'_>) -> bool {
+        request.backup.is_some_and(|wanted| self.backups.contains(wanted))
     }
 
     /// Names often end with a date, so the last ones are shown.

@@ -198,10 +198,9 @@ impl Links {
         let before = link.clone();
         let cluster_id = &before.stored.cluster_id;
         let is_whole_link = pattern.is_empty();
-        let mut streams = self.linked_streams();
-        streams.retain(|stream| stream.sources_in(cluster_id).next().is_some());
+        let copies = || self.linked_streams().into_iter().filter(|it| it.sources_in(cluster_id).next().is_some());
         // Without its link, a switch could neither finish nor open its source again.
-        if let Some(stream) = streams.iter().find(|it| it.stored.handover.is_some()) {
+        if let Some(stream) = copies().find(|it| it.stored.handover.is_some()) {
             return Err(LinkRefusal::ChangingWriter
                 .because(format_args!("`{}` is changing its writer: wait for that", stream.name())));
         }
@@ -214,6 +213,9 @@ impl Links {
             return Err(LinkRefusal::NoPattern.because(format_args!("the link has no pattern `{pattern:.255}`")));
         }
         self.put_link(link).await?;
+        // The link's controller may have proposed merges just before it saw the removal. If the wait fails, the known
+        // merges must end all the same.
+        let awaited = self.await_earlier_proposals().await;
         if is_whole_link {
             for stream in self.linked_streams().iter().filter(|it| it.stored.rival.is_some()) {
                 self.update_stream(stream.name(), |stored| self.forget_unlinked_competing_source(stored)).await?;
@@ -232,7 +234,7 @@ impl Links {
             }
         };
         let mut facts = Vec::new();
-        for linked in &streams {
+        for linked in Vec::from_iter(copies()) {
             let stream = linked.name();
             if linked.stored.merged.iter().any(is_removed) {
                 self.update_stream(stream, end_merges).await?;
@@ -247,6 +249,7 @@ impl Links {
                 facts.push(outcome.to_fact());
             }
         }
+        awaited?;
         facts.push(Outcome::Removed { link: &before.name }.to_fact());
         Ok(facts)
     }

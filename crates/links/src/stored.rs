@@ -263,6 +263,12 @@ impl Links {
         self.local().commit(LinkCommand::Put { name, entry: entry_of(version, &stored) }).await
     }
 
+    /// Waits until this server knows the outcome of all commands that the leader of the metadata has received. For
+    /// that, it commits one without an effect: it removes the link with the empty name, which cannot exist.
+    pub(crate) async fn await_earlier_proposals(&self) -> Result<(), LinkError> {
+        self.put_link(Link { name: String::new(), version: 0, stored: StoredLink::default() }).await
+    }
+
     /// Stores a changed stream. It refuses publishers from the same command on in which it becomes a mirror.
     pub(crate) async fn put_stream(&self, stream: &Stream, mut changes: SettingOverrides) -> Result<(), LinkError> {
         self.set_mirror(&mut changes, &stream.stored);

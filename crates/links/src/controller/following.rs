@@ -121,6 +121,10 @@ impl LinkController {
     async fn link_all(&self, name: &str, candidates: &[Candidate<'_>]) -> Failures {
         let mut failures = Failures::new();
         for candidate in candidates {
+            // The pattern may be gone. A changed link gets a new controller, but this one ends only a moment later.
+            if !self.links.link(&self.link.name).is_ok_and(|link| link.version == self.link.version) {
+                break;
+            }
             let linked = match candidate.kind {
                 CopyKind::Mirror => self.links.create_mirror(name, self.matched(candidate)).await,
                 CopyKind::Merge => self.links.add_merge(name, self.matched(candidate)).await,

@@ -1,6 +1,6 @@
 //! A lost cluster of an active-active pair or trio is replaced, and gets the messages that the survivors have.
 
-use liftbridge_client::{AckPolicy, Outgoing};
+use liftbridge_client::{AckPolicy, NewStream, Outgoing};
 
 use super::super::restores::Store;
 use super::super::{Site, messages, until};
@@ -220,4 +220,23 @@ async fn a_pattern_brings_a_deleted_stream_back_from_the_cluster_that_it_was_mer
     us.until_has("e1").await;
     eu.run("streams delete stream --yes").await;
     eu.until_has("e1").await;
+}
+
+#[tokio::test]
+async fn removing_a_link_also_ends_the_merges_that_are_just_being_added() {
+    let (eu, us) = tokio::join!(Site::start(), Site::start());
+    for number in 0..100 {
+        eu.client.create_stream(NewStream::new(format!("stream{number}"))).await.unwrap();
+    }
+    for round in 0..8 {
+        us.link("eu", &eu).await;
+        us.run("links merge eu stream*").await;
+        // The other rounds may be over before the first merge begins.
+        if round == 0 {
+            us.until_output("links status", " merge ").await;
+        }
+        us.run("links remove eu").await;
+        let status = us.run("links status").await;
+        assert!(!status.contains(" merge "), "{status}");
+    }
 }

@@ -164,6 +164,12 @@ impl Caller {
         self.permissions().sees(resource)
     }
 
+    /// Whether the client may learn how much a resource holds. Every client [sees](Self::sees) some internal streams,
+    /// but their figures would tell it what other users do.
+    pub fn sees_figures(&self, resource: Resource<'_>) -> bool {
+        self.permissions().sees_figures(resource)
+    }
+
     /// Resolves when the login has ended, or the client has lost a right of this request. A subscription then ends.
     pub fn until_refused<T: NeedsRights>(&self, request: &T) -> Pin<Box<dyn Future<Output = Refusal> + Send>> {
         let by_file = self.permissions().view.file.is_some();

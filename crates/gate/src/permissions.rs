@@ -95,10 +95,15 @@ impl Permissions {
 
     /// Whether the client may learn that the resource exists.
     pub(crate) fn sees(&self, resource: Resource<'_>) -> bool {
-        let sees_all = self.view.mode != AccessMode::Enforce || self.is_superuser || self.view.file.is_some();
         // Clients count the partitions of a table to find the server that keeps a key.
         let is_table = || internal_streams::named(resource.name).is_some_and(|stream| stream.keeps == Keeps::Table);
-        sees_all || resource.kind == Kind::Stream && is_table() || self.rights.sees(resource)
+        self.sees_figures(resource) || resource.kind == Kind::Stream && is_table()
+    }
+
+    /// Whether the client may also learn how much the resource holds.
+    pub(crate) fn sees_figures(&self, resource: Resource<'_>) -> bool {
+        let sees_all = self.view.mode != AccessMode::Enforce || self.is_superuser || self.view.file.is_some();
+        sees_all || self.rights.sees(resource)
     }
 }
 

@@ -6,7 +6,7 @@ use liftbridge_auth::Authorized;
 use liftbridge_types::StreamName;
 
 use crate::broker::AdminCalls;
-use crate::reports::ReportTopic;
+use crate::reports::{ReportTopic, StreamUse};
 
 /// What one stream holds.
 #[derive(Clone, Copy, Debug, Default)]
@@ -15,6 +15,14 @@ pub struct StreamSize {
     pub messages: u64,
     /// The bytes on the disks of its leaders.
     pub bytes: u64,
+}
+
+impl StreamSize {
+    /// Adds the partitions that one server leads.
+    pub fn include(&mut self, used: &StreamUse) {
+        self.messages = self.messages.saturating_add(used.messages.unwrap_or_default());
+        self.bytes = self.bytes.saturating_add(used.stored_bytes);
+    }
 }
 
 impl AdminCalls<'_> {
@@ -45,8 +53,7 @@ impl AdminCalls<'_> {
         }
         for used in uses {
             if let Some(size) = sizes.get_mut(&used.stream) {
-                size.messages = size.messages.saturating_add(used.messages.unwrap_or_default());
-                size.bytes = size.bytes.saturating_add(used.stored_bytes);
+                size.include(&used);
             }
         }
         sizes

@@ -70,6 +70,11 @@ impl KafkaCalls<'_> {
         nodes.collect()
     }
 
+    /// The number by which Kafka's clients know a server.
+    pub fn node_number(self, id: &BrokerId) -> Option<i32> {
+        i32::try_from(self.node.member.metadata.state().brokers().get(id)?.raft_id?.get()).ok()
+    }
+
     /// The stream with this name. The caller decides what its client may learn of it.
     pub fn stream(self, name: &str) -> Option<Arc<Stream>> {
         self.broker.agreed(name)

@@ -83,7 +83,7 @@ pub(super) async fn describe(
     let page = Page::of(&mut parameters)?;
     let question = gate.ask(Need::on_cluster(Action::FetchMetadata))?;
     // A hidden stream gets the answer of a missing one, so that its name stays secret.
-    if !gate.sees(Resource::stream(name)) {
+    if !gate.sees_figures(Resource::stream(name)) {
         return Err(Refusal::no_stream(name));
     }
     let agreed = broker.kafka().awaited_stream(name).await.ok_or_else(|| Refusal::no_stream(name))?;

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 
 use liftbridge_auth::{Action, Authorized, Resource};
-use liftbridge_broker::{Broker, GroupLag, ReportTopic, StreamDescription, named_streams};
+use liftbridge_broker::{Broker, GroupLag, ReportTopic, StreamDescription, StreamSize, named_streams};
 use liftbridge_gate::Need;
 use liftbridge_types::{DescribedSetting, StreamSetting};
 use serde::Serialize;
@@ -29,6 +29,8 @@ pub(super) struct StreamList {
 struct ListedStream {
     name: String,
     partition_count: usize,
+    messages: u64,
+    bytes: u64,
     #[serde(flatten)]
     figures: Figures,
     retention: Vec<String>,
@@ -38,8 +40,8 @@ struct ListedStream {
 /// What the servers report of one stream.
 #[derive(Clone, Copy, Default, Serialize)]
 struct Figures {
-    messages: u64,
-    bytes: u64,
+    #[serde(skip)]
+    size: StreamSize,
     /// Messages per second.
     rate: f64,
     /// Queues count as groups.
@@ -91,7 +93,9 @@ pub(super) async fn list(caller: &Caller, mut parameters: Parameters) -> Result<
     let mut streams = broker.admin().describe_all_streams(&question);
     streams.retain(|stream| {
         let name = stream.name.as_str();
-        is_found(name, &find) && (wants_internal || !name.starts_with("__")) && gate.sees(Resource::stream(name))
+        is_found(name, &find)
+            && (wants_internal || !name.starts_with("__"))
+            && gate.sees_figures(Resource::stream(name))
     });
     let partitions = streams.iter().flat_map(|stream| &stream.partitions);
     survey.note_uncounted(partitions.filter(|partition| partition.leader.is_none() && !partition.paused).count());
@@ -105,8 +109,8 @@ pub(super) async fn list(caller: &Caller, mut parameters: Parameters) -> Result<
     match order {
         // The broker lists them so.
         Order::Name => {}
-        Order::Messages => rows.sort_by_key(|row| Reverse(row.figures.messages)),
-        Order::Size => rows.sort_by_key(|row| Reverse(row.figures.bytes)),
+        Order::Messages => rows.sort_by_key(|row| Reverse(row.figures.size.messages)),
+        Order::Size => rows.sort_by_key(|row| Reverse(row.figures.size.bytes)),
         Order::Rate => rows.sort_by(|one, other| other.figures.rate.total_cmp(&one.figures.rate)),
         Order::Lag => {
             add_queues(caller, &mut rows, &mut survey).await?;
@@ -152,8 +156,7 @@ fn figures_by_stream<'a>(survey: &'a Survey, caller: &'a Caller) -> HashMap<&'a 
     let mut by_stream: HashMap<&str, Figures> = HashMap::new();
     for reported in survey.each().flat_map(|report| &report.streams) {
         let figures = by_stream.entry(reported.stream.as_str()).or_default();
-        figures.messages = figures.messages.saturating_add(reported.messages.unwrap_or_default());
-        figures.bytes += reported.stored_bytes;
+        figures.size.include(reported);
         figures.rate += reported.messages_per_second;
     }
 
@@ -180,6 +183,8 @@ fn listed(broker: &Broker, question: &Authorized<()>, stream: &StreamDescription
     ListedStream {
         name: name.to_owned(),
         partition_count: stream.partitions.len(),
+        messages: figures.size.messages,
+        bytes: figures.size.bytes,
         figures,
         retention: settings.iter().filter_map(retention).collect(),
         states,

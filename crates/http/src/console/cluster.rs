@@ -87,7 +87,6 @@ pub(super) async fn overview(call: &Call<'_>) -> Result<Value, Refusal> {
 
 pub(super) async fn servers(call: &Call<'_>) -> Result<Value, Refusal> {
     let (cluster, reports) = survey(call).await?;
-    let kafka_nodes = call.broker.kafka().nodes();
     let server = |MemberDescription { id, state, is_voter, registration, .. }: &MemberDescription| {
         let report = reports.iter().find(|(of, _)| of == id).and_then(|(_, reported)| reported.as_ref().ok()?.as_ref());
         let (known, state) = (
@@ -101,7 +100,7 @@ pub(super) async fn servers(call: &Call<'_>) -> Result<Value, Refusal> {
         );
         json!({
             "id": id.as_str(),
-            "kafka_id": kafka_nodes.iter().find(|node| node.id == *id).map(|node| node.number),
+            "kafka_id": call.broker.kafka().node_number(id),
             "state": state,
             "votes": is_voter,
             "controller": cluster.controller.as_ref() == Some(id),

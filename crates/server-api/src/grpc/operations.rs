@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use liftbridge_auth::{Action, Resource};
 use liftbridge_broker::{
-    BlockedQueue, DescribedServer, DescribedServers, FinalizeUpgrade, KafkaNode, NamedProducer, REPLICAS_DEFAULT,
+    BlockedQueue, Broker, DescribedServer, DescribedServers, FinalizeUpgrade, NamedProducer, REPLICAS_DEFAULT,
     ReleaseNames, SetMaintenance, ShownSetting, UpgradeState,
 };
 use liftbridge_gate::{Caller, Need, SetLogLevels};
@@ -58,7 +58,7 @@ impl ApiService {
         let admitted = ask(&call.caller, Need::on_cluster(Action::FetchMetadata))?;
         let mut streams = Vec::new();
         for (name, size) in self.broker.admin().stream_sizes(&admitted).await {
-            if call.caller.sees(Resource::stream(name.as_str())) {
+            if call.caller.sees_figures(Resource::stream(name.as_str())) {
                 streams.push(v1::StreamSize { stream: name.to_string(), messages: size.messages, bytes: size.bytes });
             }
         }
@@ -73,7 +73,7 @@ impl ApiService {
         let servers = self.broker.admin().describe_servers(&admitted).await;
         let blocked =
             if call.request.get_ref().with_queues { self.broker.queues().blocked().await } else { Vec::new() };
-        Ok(described(servers, &self.broker.kafka().nodes(), &blocked, &call.caller))
+        Ok(described(servers, &self.broker, &blocked, &call.caller))
     }
 
     async fn on_finalize_upgrade(
@@ -82,7 +82,7 @@ impl ApiService {
     ) -> Result<v1::DescribeServersResponse, Status> {
         let changed = call.caller.change(FinalizeUpgrade, |it| self.broker.admin().finalize_upgrade(it)).await;
         let servers = changed.map_err(status::refused)?.map_err(|error| status::of(&error))?;
-        Ok(described(servers, &self.broker.kafka().nodes(), &self.broker.queues().blocked().await, &call.caller))
+        Ok(described(servers, &self.broker, &self.broker.queues().blocked().await, &call.caller))
     }
 
     async fn on_set_maintenance(
@@ -160,7 +160,7 @@ impl ApiService {
 
 fn described(
     described: DescribedServers,
-    nodes: &[KafkaNode],
+    broker: &Broker,
     blocked: &[BlockedQueue],
     caller: &Caller,
 ) -> v1::DescribeServersResponse {
@@ -172,7 +172,7 @@ fn described(
     };
     let server = |server: DescribedServer| v1::DescribedServer {
         id: server.id.to_string(),
-        kafka_id: nodes.iter().find(|node| node.id == server.id).map(|node| node.number),
+        kafka_id: broker.kafka().node_number(&server.id),
         release: server.release.unwrap_or_default(),
         revision: server.revision,
         feature_level_max: server.feature_level_max,

@@ -38,7 +38,7 @@ def test_if_not_exists_leaves_an_existing_stream_as_it_is(server):
 
 @pytest.mark.parametrize("program", ["liftbridge-admin", "liftbridge admin"])
 def test_bash_completes_the_streams_of_the_addressed_server(server, program):
-    for name in ["orders", "returns"]:
+    for name in ["eu:prices", "orders", "returns"]:
         server.admin("streams", "create", name)
 
     def offered(words):
@@ -47,11 +47,36 @@ def test_bash_completes_the_streams_of_the_addressed_server(server, program):
             source <({program} completions bash)
             COMP_LINE='{program} --address {server.grpc} {words}'
             COMP_POINT=${{#COMP_LINE}}
-            $(complete -p | grep -o '_liftbridge[a-z_]*')
+            compopt() {{ echo no-files; }}
+            $(complete -p | grep -o '_liftbridge[a-z_]*') {program.split()[0]} "${{COMP_LINE##*[ :\\"]}}"
             echo "${{COMPREPLY[*]}}"
         """
         return run("bash", "--norc", "-c", script).decode().split()
 
-    assert offered("subscribe ") == ["orders", "returns", "weather"]
-    assert offered("groups seek billing --stream ret") == ["returns"]
-    assert offered("queues create billing --streams orders,ret") == ["orders,returns"]
+    assert offered("subscribe ") == ["no-files", "eu:prices", "orders", "returns", "weather"]
+    assert offered("subscribe eu:p") == ["no-files", "prices"]
+    assert offered('subscribe "ord') == ["no-files", "orders"]
+    assert offered("subscribe unknown") == ["no-files"]
+    assert offered("groups seek billing --stream ret") == ["no-files", "returns"]
+    assert offered("queues create billing --streams orders,ret") == ["no-files", "orders,returns"]
+    assert "no-files" not in offered("publish orders --file ")
+
+
+def test_a_user_without_a_right_gets_no_figures_and_one_refusal(new_server):
+    server = new_server(settings={"auth.required": "true", "cursors.stream.partitions": 3})
+    server.start()
+    server.environment["LIFTBRIDGE_PASSWORD"] = "a password of ada"
+    password = server.directory / "password"
+    password.write_text(server.environment["LIFTBRIDGE_PASSWORD"])
+    local = [server.programs / "liftbridge-admin", "--local", server.directory / "data"]
+    run(*local, "users", "add", "ada", "--new-password-file", password, env=server.environment)
+    run(*local, "acl", "add", "ada", "--allow", "read", "--stream", "orders", env=server.environment)
+    run(*local, "streams", "create", "orders", env=server.environment)
+
+    def listed():
+        return {row["name"]: row["messages"] for row in server.shown("--user", "ada", "streams", "list")}
+
+    wait_until(lambda: "__cursors" in listed(), "the internal stream")
+    assert listed() == {"__cursors": None, "orders": 0}
+    refused = server.try_admin("--user", "ada", "subscribe", "__cursors")
+    assert refused.returncode == 1 and refused.stderr.count("error:") == refused.stderr.count("not authorized") == 1

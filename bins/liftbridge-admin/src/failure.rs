@@ -159,9 +159,7 @@ pub(crate) enum Failure {
     KnownIds { count: u64 },
     #[error("{}", losses.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
     AcknowledgedLost { losses: Vec<liftbridge_client::Lost> },
-    #[error(
-        "not everything was read: {damaged} stretches are damaged, {broken_off} partitions were not read to their end"
-    )]
+    #[error("not everything was read: {}", unread_text(*.damaged, *.broken_off))]
     NotAllRead {
         /// The number of damaged ranges of offsets. Each was reported when it was found, and reading continued after
         /// it if there were more messages.
@@ -169,6 +167,8 @@ pub(crate) enum Failure {
         /// The number of partitions that could not be read to their end for another reason.
         broken_off: u64,
     },
+    #[error("the last word is not in the place of a stream")]
+    NoStreamAtCursor,
     #[error("cannot read `{}`: {source}", path.display())]
     ReadFile { path: PathBuf, source: io::Error },
     #[error("cannot write `{}`: {source}", path.display())]
@@ -257,6 +257,11 @@ impl Failure {
     }
 
     /// Whether the server has refused a login or a right.
+    pub(crate) fn is_denied(&self) -> bool {
+        self.call().is_some_and(CallError::is_denied)
+    }
+
+    /// Whether the server has found fault with the request or with its sender.
     pub(crate) fn is_callers_fault(&self) -> bool {
         self.call().is_some_and(CallError::is_callers_fault)
     }
@@ -367,6 +372,21 @@ fn publish_advice(error: &PublishError) -> Option<&'static str> {
 
 fn unsent_text(rest_unsent: bool) -> &'static str {
     if rest_unsent { " and the rest was not sent" } else { "" }
+}
+
+fn unread_text(damaged: u64, broken_off: u64) -> String {
+    let mut reasons = Vec::new();
+    match damaged {
+        0 => {}
+        1 => reasons.push("1 range of offsets is damaged".to_owned()),
+        _ => reasons.push(format!("{damaged} ranges of offsets are damaged")),
+    }
+    match broken_off {
+        0 => {}
+        1 => reasons.push("1 partition was not read to its end".to_owned()),
+        _ => reasons.push(format!("{broken_off} partitions were not read to their end")),
+    }
+    reasons.join(", ")
 }
 
 /// Prints the error in one line and returns the exit code. If the program that reads our output has closed it, that

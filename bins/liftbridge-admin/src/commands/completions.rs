@@ -13,7 +13,8 @@ pub(crate) struct CompletionsArguments {
     /// Which shell.
     #[arg(value_enum)]
     shell: Shell,
-    /// The scripts pass the words up to the cursor, and get the names of the streams that fit there.
+    /// The scripts pass the words up to the cursor, and get the names of the streams that fit there. The command
+    /// fails if that word is not a stream.
     #[arg(last = true, hide = true)]
     words: Vec<String>,
 }
@@ -26,7 +27,7 @@ pub(crate) async fn run(
     match arguments.words.split_last() {
         None => output.line(&script(arguments.shell, program))?,
         Some((current, before)) => {
-            for name in stream_names::fitting(program, before, current).await? {
+            for name in stream_names::fitting(program, before, current).await.ok_or(Failure::NoStreamAtCursor)? {
                 output.line(&name)?;
             }
         }

@@ -211,6 +211,8 @@ impl<'a> Writer<'a> {
         self.output.flush()?;
         match &failure {
             Failure::Subscribe(SubscribeError::DataLoss { .. }) => self.damaged += 1,
+            // A right is for the whole stream, so each partition would repeat the refusal.
+            _ if failure.is_denied() => return Err(failure),
             _ if self.has_others => self.broken_off += 1,
             _ => return Err(failure),
         }

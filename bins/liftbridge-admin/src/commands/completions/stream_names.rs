@@ -17,19 +17,33 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// Stands for the word at the cursor, so that the parser shows which argument that word is.
 const PLACEHOLDER: &str = "word-at-the-cursor";
 
-/// This splits the line itself, because `COMP_WORDS` also splits an address at its colon.
+/// This splits the line itself, because `COMP_WORDS` also splits an address at its colon. For the same reason, bash
+/// replaces only the end of the word, which it passes as `$2`.
 const BASH: &str = r#"
-    local typed name line="${COMP_LINE:0:COMP_POINT}"
+    local typed names name line="${COMP_LINE:0:COMP_POINT}"
     read -ra typed <<<"${line}"
     [[ "${line}" == *[^[:space:]] ]] || typed+=("")
-    while read -r name; do
-        COMPREPLY+=("${name}")
-    done < <(PROGRAM completions bash -- "${typed[@]}" 2>/dev/null </dev/null)
-    ((${#COMPREPLY[@]})) && return 0"#;
+    local word="${typed[${#typed[@]}-1]#[\"\']}"
+    typed[${#typed[@]}-1]="${word}"
+    if names=$(PROGRAM completions bash -- "${typed[@]}" 2>/dev/null </dev/null); then
+        while read -r name; do
+            [[ -z "${name}" ]] || COMPREPLY+=("${name:${#word}-${#2}}")
+        done <<<"${names}"
+        compopt +o default +o bashdefault 2>/dev/null
+        return 0
+    fi"#;
 const ZSH: &str = r#"
-    local -a streams=(${(f)"$(PROGRAM completions zsh -- "${(@Q)words[1,CURRENT]}" 2>/dev/null </dev/null)"})
-    (($#streams)) && compadd -a streams && return 0"#;
-const FISH: &str = "(PROGRAM completions fish -- (commandline -opc) (commandline -ct) 2>/dev/null </dev/null)";
+    local names
+    if names=$(PROGRAM completions zsh -- "${(@Q)words[1,CURRENT]}" 2>/dev/null </dev/null); then
+        compadd -- ${(f)names}
+        return
+    fi"#;
+const FISH: &str = r#"
+function __BINARY_find_streams
+    set -l current (commandline -ct)
+    set -g __liftbridge_streams (PROGRAM completions fish -- (commandline -opc) "$current" 2>/dev/null </dev/null)
+end
+complete -c BINARY -n __BINARY_find_streams -f -a '$__liftbridge_streams'"#;
 
 /// A generated script, with the lines that ask for streams. `binary` is the first word of the command line.
 pub(super) fn added_to(script: String, shell: Shell, program: Program, binary: &str) -> String {
@@ -38,27 +52,27 @@ pub(super) fn added_to(script: String, shell: Shell, program: Program, binary: &
     match shell {
         Shell::Bash => after("COMPREPLY=()", BASH),
         Shell::Zsh => after("local ret=1", ZSH),
-        Shell::Fish => format!("{script}\ncomplete -c {binary} -a '{}'", own(FISH)),
+        Shell::Fish => format!("{script}{}", own(FISH).replace("BINARY", binary)),
         _ => script,
     }
 }
 
-/// The names that begin with `current`, if a stream follows the words `before`.
-pub(super) async fn fitting(program: Program, before: &[String], current: &str) -> Result<Vec<String>, Failure> {
-    let connection = connection_if_stream_follows(program, before).filter(|_| !current.starts_with('-'));
-    let Some(mut connection) = connection else { return Ok(Vec::new()) };
+/// The names that begin with `current`, or an empty list if the cluster does not answer. Returns `None` unless a
+/// stream follows the words `before`.
+pub(super) async fn fitting(program: Program, before: &[String], current: &str) -> Option<Vec<String>> {
+    let mut connection = connection_if_stream_follows(program, before).filter(|_| !current.starts_with('-'))?;
     connection.credentials.missing_password = MissingPassword::Fail;
     let fetch = async { Ok::<_, Failure>(connection.connect().await?.fetch_metadata(&[]).await?) };
-    let Ok(metadata) = tokio::time::timeout(TIMEOUT, fetch).await else { return Ok(Vec::new()) };
-    let names = metadata?.streams.into_iter().map(|stream| stream.name);
+    let Ok(Ok(metadata)) = tokio::time::timeout(TIMEOUT, fetch).await else { return Some(Vec::new()) };
+    let names = metadata.streams.into_iter().map(|stream| stream.name);
     // In a list such as `orders,ret`, only the last name is completed.
     let (listed, beginning) = current.split_at(current.rfind(',').map_or(0, |comma| comma + 1));
-    Ok(names.filter(|name| is_offered(name, beginning)).map(|name| format!("{listed}{name}")).collect())
+    Some(names.filter(|name| is_offered(name, beginning)).map(|name| format!("{listed}{name}")).collect())
 }
 
 /// Other users choose the names, and bash inserts them unquoted. So a name must not be code or an option.
 fn is_offered(name: &str, current: &str) -> bool {
-    let is_plain = !name.starts_with('-') && name.chars().all(|it| it.is_alphanumeric() || "._-/".contains(it));
+    let is_plain = !name.starts_with('-') && name.chars().all(|it| it.is_alphanumeric() || "._-/:".contains(it));
     let is_hidden = name.starts_with("__") && current.is_empty();
     is_plain && !is_hidden && name.starts_with(current)
 }

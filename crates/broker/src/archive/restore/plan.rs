@@ -7,7 +7,7 @@ use liftbridge_metadata_raft::{ArchiveLocation, Catalogue, CataloguedStream};
 use liftbridge_tiered_storage::{Archives, Folder};
 use liftbridge_types::{ArchivePointer, SettingOverrides, StreamName, Subject, Timestamp, TopicConfigs, matches_name};
 
-use super::source::{Wanted, choose_cluster};
+use super::source::{EffectOnArchive, Wanted, choose_cluster};
 use super::state::{Origin, State};
 use super::{Restore, RestoreMode, Restored, RestoredStream};
 use crate::errors::ArchiveCallError::{self, Refused};
@@ -55,7 +55,7 @@ impl Plan {
             url: &request.url,
             cluster_id: request.cluster_id.as_ref(),
             backup: request.backup.as_ref(),
-            mode: request.mode,
+            effect: if request.mode == RestoreMode::Adopt { EffectOnArchive::Closes } else { EffectOnArchive::Reads },
             streams: &request.streams,
         };
         let cluster_id = choose_cluster(&store, &wanted, &own_id).await?;

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use liftbridge_tiered_storage::{Folder, Store, clusters_in, is_legal_backup_name};
 
-use crate::RestoreMode;
 use crate::errors::ArchiveCallError::{self, Refused};
 
 /// A refusal travels in a header, so it names only so many backups of each cluster.
@@ -15,9 +14,16 @@ pub(super) struct Wanted<'a> {
     pub(super) url: &'a str,
     pub(super) cluster_id: Option<&'a String>,
     pub(super) backup: Option<&'a String>,
-    pub(super) mode: RestoreMode,
+    pub(super) effect: EffectOnArchive,
     /// Empty if all are restored.
     pub(super) streams: &'a [String],
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum EffectOnArchive {
+    Reads,
+    /// The archive is adopted, so its cluster can no longer write to it.
+    Closes,
 }
 
 struct Source {
@@ -63,8 +69,8 @@ pub(super) async fn choose_cluster(
 
 impl Source {
     fn fits(&self, request: &Wanted<'_>) -> bool {
-        // Adopting closes an archive. So a backup's name must not choose one, which may be a neighbour's.
-        let chooses_by_backup = request.backup.is_some() && request.mode != RestoreMode::Adopt;
+        // The name of a backup is too little reason to close one of several other clusters' archives.
+        let chooses_by_backup = request.backup.is_some() && request.effect == EffectOnArchive::Reads;
         request.cluster_id.is_none_or(|wanted| *wanted == self.cluster_id)
             && (!chooses_by_backup || self.has_backup_of(request))
     }

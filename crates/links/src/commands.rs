@@ -5,7 +5,7 @@ use liftbridge_proto::v1::change_link_request::Change;
 use liftbridge_proto::v1::failover_terms::Kind;
 use liftbridge_proto::v1::{
     ChangeLinkRequest, ChangeLinkResponse, DescribeSourceRequest, FailoverTerms, LinkAddress, LinkFact,
-    SourceDescription, StoredLink, StoredSource, StoredStream,
+    SourceDescription, StoredLink, StoredSource,
 };
 use liftbridge_types::{WrittenAddress, matches_name};
 
@@ -194,13 +194,15 @@ impl Links {
     }
 
     /// Removes a pattern, or the whole link if `pattern` is empty. Merges end. Mirrors stay read-only until a takeover.
+    /// The `supervisor` ends the merges that the link's controller adds meanwhile.
     async fn remove(&self, mut link: Link, pattern: &str) -> CommandResult {
         let before = link.clone();
         let cluster_id = &before.stored.cluster_id;
         let is_whole_link = pattern.is_empty();
-        let copies = || self.linked_streams().into_iter().filter(|it| it.sources_in(cluster_id).next().is_some());
+        let mut streams = self.linked_streams();
+        streams.retain(|stream| stream.sources_in(cluster_id).next().is_some());
         // Without its link, a switch could neither finish nor open its source again.
-        if let Some(stream) = copies().find(|it| it.stored.handover.is_some()) {
+        if let Some(stream) = streams.iter().find(|it| it.stored.handover.is_some()) {
             return Err(LinkRefusal::ChangingWriter
                 .because(format_args!("`{}` is changing its writer: wait for that", stream.name())));
         }
@@ -213,9 +215,6 @@ impl Links {
             return Err(LinkRefusal::NoPattern.because(format_args!("the link has no pattern `{pattern:.255}`")));
         }
         self.put_link(link).await?;
-        // The link's controller may have proposed merges just before it saw the removal. If the wait fails, the known
-        // merges must end all the same.
-        let awaited = self.await_earlier_proposals().await;
         if is_whole_link {
             for stream in self.linked_streams().iter().filter(|it| it.stored.rival.is_some()) {
                 self.update_stream(stream.name(), |stored| self.forget_unlinked_competing_source(stored)).await?;
@@ -226,18 +225,11 @@ impl Links {
             source.cluster_id == *cluster_id
                 && (is_whole_link || source.options.as_ref().is_some_and(|it| it.pattern == pattern))
         };
-        let end_merges = |stored: &mut StoredStream| {
-            origins::note_merges(stored);
-            stored.merged.retain(|source| !is_removed(source));
-            if stored.merged.is_empty() {
-                stored.conflicts.clear();
-            }
-        };
         let mut facts = Vec::new();
-        for linked in Vec::from_iter(copies()) {
+        for linked in &streams {
             let stream = linked.name();
             if linked.stored.merged.iter().any(is_removed) {
-                self.update_stream(stream, end_merges).await?;
+                self.update_stream(stream, |stored| origins::end_merges(stored, is_removed)).await?;
                 facts.push(Outcome::MergeEnded { stream }.to_fact());
                 facts.extend(self.jobs_left_to(&before.name, stream));
             } else if linked.stored.mirrored.as_ref().is_some_and(is_removed) {
@@ -249,7 +241,6 @@ impl Links {
                 facts.push(outcome.to_fact());
             }
         }
-        awaited?;
         facts.push(Outcome::Removed { link: &before.name }.to_fact());
         Ok(facts)
     }

@@ -175,11 +175,8 @@ impl Links {
         }
         let stream = self.new_stream(name, matched)?;
         if self.stream(name).is_some() {
-            let changed = self.change_stream(name, |own| {
-                // This is repeated after a concurrent change, by which time the link may be removed.
-                self.link_to_source(&matched.source())?;
-                self.enter_merge(&mut own.stored, &own.agreed.overrides, matched)
-            });
+            let changed =
+                self.change_stream(name, |own| self.enter_merge(&mut own.stored, &own.agreed.overrides, matched));
             return changed.await.map(drop);
         }
 

@@ -130,6 +130,14 @@ pub(crate) fn note_merges(own: &mut StoredStream) {
     }
 }
 
+pub(crate) fn end_merges(stored: &mut StoredStream, is_removed: impl Fn(&StoredSource) -> bool) {
+    note_merges(stored);
+    stored.merged.retain(|source| !is_removed(source));
+    if stored.merged.is_empty() {
+        stored.conflicts.clear();
+    }
+}
+
 /// The origins that a merge brings, with their partitions here.
 fn brought_by(source: &StoredSource) -> Vec<MergedOrigin> {
     let mut all = vec![published_in(source, source.identity)];

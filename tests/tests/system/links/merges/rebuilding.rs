@@ -236,7 +236,6 @@ async fn removing_a_link_also_ends_the_merges_that_are_just_being_added() {
             us.until_output("links status", " merge ").await;
         }
         us.run("links remove eu").await;
-        let status = us.run("links status").await;
-        assert!(!status.contains(" merge "), "{status}");
+        until(async || us.run("links status").await, |status| !status.contains(" merge ")).await;
     }
 }

@@ -4,6 +4,7 @@
 //! measures what the machine can do at most. `docs/internals/benchmarks.md` describes the method.
 
 mod arguments;
+mod chart;
 mod contender;
 mod counters;
 mod franz;
@@ -45,5 +46,10 @@ pub fn measure(arguments: &VersusArguments) -> Result<Report, Failure> {
         eprintln!("measuring");
     }
     let rounds = rounds::run(&mut contenders, &limits, arguments.rounds, &arguments.server_processes)?;
-    Ok(Report::new(&load, &rounds, &pairs))
+    let report = Report::new(&load, &rounds, &pairs);
+    if let Some(path) = &arguments.chart {
+        std::fs::write(path, report.chart().to_string())
+            .map_err(|error| format!("cannot write `{}`: {error}", path.display()))?;
+    }
+    Ok(report)
 }

@@ -84,6 +84,9 @@ pub struct VersusArguments {
     /// Process of a server, to measure its processor time. Can be repeated, once for each server.
     #[arg(long = "server-pid", value_name = "PID")]
     pub(super) server_processes: Vec<u32>,
+    /// Draws the rates of franz-go beside Kafka without syncs into this SVG file.
+    #[arg(long, value_name = "FILE")]
+    pub(super) chart: Option<PathBuf>,
     /// Prints JSON with the figures of every round.
     #[arg(long)]
     pub json: bool,

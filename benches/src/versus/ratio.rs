@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use crate::versus::chart::Bar;
 use crate::versus::markdown::figure;
 use crate::versus::rounds::{Rounds, Sample};
 use crate::versus::spread::Spread;
@@ -46,6 +47,13 @@ impl Ratio {
             server_time: of_medians(Sample::server_microseconds),
             percentile_99: of_medians(|it| Some(it.ack_waits?.percentile_99)),
         })
+    }
+
+    /// `None` unless franz-go runs at its full rate against both Liftbridge and Kafka's default.
+    pub(super) fn bar(&self) -> Option<Bar<'_>> {
+        let label = self.pair.theirs.strip_prefix("Kafka, franz-go ").filter(|label| !label.contains("flush"))?;
+        (self.pair.ours.starts_with("Liftbridge") && !label.ends_with("a second"))
+            .then_some(Bar { label, ratio: self.ratio })
     }
 
     pub(super) fn cells(&self) -> [String; 6] {

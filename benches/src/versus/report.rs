@@ -5,6 +5,7 @@ use std::fmt;
 use serde::Serialize;
 
 use crate::figures::to_f64;
+use crate::versus::chart::Chart;
 use crate::versus::contender::{AckWaits, Durability};
 use crate::versus::counters::Usage;
 use crate::versus::limits::{LimitRates, NAMES};
@@ -64,6 +65,10 @@ struct Limit {
 }
 
 impl Report {
+    pub(super) fn chart(&self) -> Chart<'_> {
+        Chart(self.ratios.iter().filter_map(Ratio::bar).collect())
+    }
+
     pub(super) fn new(load: &Load, rounds: &Rounds, pairs: &[Pair]) -> Self {
         let limit = |(index, name)| Limit {
             name,

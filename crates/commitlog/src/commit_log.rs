@@ -19,6 +19,7 @@ mod splice;
 mod tests;
 mod transactions;
 mod truncate;
+mod unsynced_batches;
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -36,6 +37,7 @@ pub(crate) use preallocation::{Preallocation, ZEROS_BYTES_MAX};
 pub use repair::Repair;
 pub use repair::set_aside::SetAside;
 
+use crate::commit_log::unsynced_batches::UnsyncedBatches;
 use crate::compaction::workbench::Workbench;
 use crate::encryption::{KeyError, LogKeys, segment_key};
 use crate::error::{AppendError, KeyFileError, LogError, OpenError, Shortage};
@@ -155,13 +157,21 @@ struct Active {
     /// Whether a sync of the file failed. A running sync holds this mutex.
     sync_failed: Arc<Mutex<bool>>,
     preallocation: Preallocation,
+    unsynced: UnsyncedBatches,
 }
 
 impl Active {
     /// A segment whose file is durable to its end.
     fn new(segment: Arc<Segment>, file: Arc<dyn StorageFile>) -> Self {
         let durable_bytes = segment.log_bytes();
-        Self { segment, file, durable_bytes, sync_failed: Arc::default(), preallocation: Preallocation::default() }
+        Self {
+            segment,
+            file,
+            durable_bytes,
+            sync_failed: Arc::default(),
+            preallocation: Preallocation::default(),
+            unsynced: UnsyncedBatches::default(),
+        }
     }
 }
 

@@ -77,7 +77,7 @@ pub struct LogKeys {
     pub place: Arc<str>,
 }
 
-fn random<const N: usize>() -> Result<[u8; N], KeyError> {
+pub(crate) fn random<const N: usize>() -> Result<[u8; N], KeyError> {
     let mut bytes = [0; N];
     SystemRandom::new().fill(&mut bytes).map_err(|_| KeyError::NoRandomNumbers)?;
     Ok(bytes)

@@ -4,6 +4,8 @@
 //! to the journal. All entries that come during one sync of the journal are written and synced together: a *round*.
 //! From time to time the journal is *settled*: the files of the logs are synced, and the journal's files are removed.
 //!
+//! A [ring](Journal::use_ring) keeps its files and overwrites them, because a sync is faster if its file has not grown.
+//!
 //! After a crash, [`Journal::open`] writes every entry to its place again, before any log is opened. So a log needs
 //! no rules of its own for the journal: it finds its files as if it had synced them.
 //!
@@ -15,7 +17,10 @@ mod entry;
 mod guard;
 mod patched;
 mod paths;
+mod replay;
 mod rounds;
+mod sealed_files;
+mod side_by_side;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -27,23 +32,24 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 pub use paths::JOURNAL_DIRECTORY;
+pub use side_by_side::SideBySide;
 pub use stored::JournalContent;
 
 use crate::commit_log::PendingSync;
 use crate::error::LogError;
-use crate::journal::covered_files::{CoveredFiles, Need};
+use crate::journal::covered_files::{CoveredFiles, DueSync, Need};
 use crate::journal::entry::Entry;
 use crate::journal::guard::GuardedDirectory;
 use crate::journal::paths::path_of;
-use crate::journal::rounds::{Round, RoundOutcome, RoundWriter};
-use crate::journal::stored::{Kept, SealedFiles};
+use crate::journal::replay::{Kept, replay};
+use crate::journal::rounds::{EncodedEntry, Layout, Round, RoundOutcome, RoundWriter};
+use crate::journal::sealed_files::{Disposal, SealedFiles};
 use crate::storage::{Storage, Volume};
 
 /// The most bytes of one round. Beyond them, logs sync their own files.
-const ROUND_BYTES_MAX: usize = 8 * 1024 * 1024;
-
-/// Runs `work` on the calling thread, and on as many others as suit this number of files. Returns when all have ended.
-pub type SideBySide = fn(file_count: usize, work: &(dyn Fn() + Sync));
+const ROUND_BYTES_MAX: u64 = 32 * 1024 * 1024;
+/// A ring has at least this many files, so that rounds go on while half of it is settled.
+const RING_FILES_MIN: u64 = 4;
 
 /// The sizes of a [`Journal`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,9 +58,12 @@ pub struct JournalOptions {
     /// The most bytes of one entry. For more, a sync of the log's own file is cheaper than writing them twice.
     /// Default: 64 KiB.
     pub entry_bytes_max: u64,
-    /// The size at which the journal is due to be settled. At three times this size it takes no more entries. Default
-    /// and maximum: 64 MiB.
+    /// The size at which the journal is due to be settled. At three times this size it takes no more entries. For a
+    /// [ring](Journal::use_ring), it is the size of one file. Default and maximum: 64 MiB.
     pub settle_bytes: u64,
+    /// [`Journal::maintain`] syncs the file of a log when this many of its bytes are durable only in the journal. A
+    /// larger sync would delay the rounds. Default: 2 MiB.
+    pub log_sync_bytes: u64,
 }
 
 impl JournalOptions {
@@ -63,7 +72,7 @@ impl JournalOptions {
 
 impl Default for JournalOptions {
     fn default() -> Self {
-        Self { entry_bytes_max: 64 * 1024, settle_bytes: Self::SETTLE_BYTES_MAX }
+        Self { entry_bytes_max: 64 * 1024, settle_bytes: Self::SETTLE_BYTES_MAX, log_sync_bytes: 2 * 1024 * 1024 }
     }
 }
 
@@ -112,15 +121,17 @@ pub struct Journal {
 
 #[derive(Debug, Default)]
 struct State {
+    layout: Layout,
     covered: CoveredFiles,
     /// The entries that are not written yet.
     round: Round,
-    /// The bytes of entries since the journal was last sealed.
+    /// The bytes of the rounds since the journal was last sealed.
     bytes: u64,
-    /// The bytes of the entries before them that are not settled yet.
+    /// The bytes of the rounds before them that are not settled yet.
     sealed_bytes: u64,
-    /// Whether a file with entries was removed. Its space is free only when the journal has closed it.
-    holds_removed_file: bool,
+    /// Whether a file with entries was removed. Its space is free only when the journal has closed it. Or whether
+    /// the sync of one has failed: readers may miss its bytes until settling has written them again.
+    must_settle: bool,
     /// Why a round was not written. The journal takes no entries until it has been settled.
     failure: Option<LogError>,
 }
@@ -149,6 +160,12 @@ impl JournaledSync {
     /// # Errors
     /// As [`PendingSync::run`].
     pub fn run(&self) -> io::Result<()> {
+        if self.commit() { Ok(()) } else { self.sync.run() }
+    }
+
+    /// Like [`Self::run`], but returns false if the journal cannot be written. Then run the [`PendingSync`] itself.
+    #[must_use = "the bytes are not durable if it is false"]
+    pub fn commit(&self) -> bool {
         if self.round.get().is_none() {
             let mut writer = self.journal.writer.lock();
             // Another thread may have written the round meanwhile.
@@ -156,7 +173,7 @@ impl JournaledSync {
                 self.journal.write_round(&mut writer);
             }
         }
-        if self.round.get() == Some(&true) { Ok(()) } else { self.sync.run() }
+        self.round.get() == Some(&true)
     }
 }
 
@@ -187,25 +204,34 @@ impl Journal {
         let storage = volume.directory(JOURNAL_DIRECTORY);
         // An earlier process may have removed files without a sync. A crash must not bring their entries back.
         storage.sync_directory().map_err(|error| LogError::new("sync", JOURNAL_DIRECTORY, error))?;
-        let sealed = stored::numbers(&*storage)?;
+        let stored::Listing { in_use: sealed, spares } = stored::list(&*storage)?;
         let mut state = State::default();
         for number in &sealed {
             let content = stored::read(&*storage, *number)?;
             entry::entries(&content).for_each(|entry| state.covered.note_found(&entry, *number));
         }
-        let next = sealed.last().map_or(0, |last| last.saturating_add(1));
+        let next = sealed.last().max(spares.last()).map_or(0, |last| last.saturating_add(1));
         let settle_bytes = options.settle_bytes.min(JournalOptions::SETTLE_BYTES_MAX);
         let journal = Arc::new(Self {
             volume,
             options: JournalOptions { settle_bytes, ..options },
             side_by_side,
             sealed: Mutex::new(SealedFiles::new(sealed)),
-            writer: Mutex::new(RoundWriter::new(storage, next)),
+            writer: Mutex::new(RoundWriter::new(storage, next, spares)),
             state: Mutex::new(state),
         });
         // The opening of each log that this concerns reports the error.
         drop(journal.settle());
         Ok(journal)
+    }
+
+    /// Makes the journal a ring with up to `ring_bytes` of entries, in files of up to
+    /// [`settle_bytes`](JournalOptions::settle_bytes). Call [`Journal::maintain`] to have them used again.
+    ///
+    /// New files then have format 2. Releases before 0.1.3 refuse to open a journal in which a crash has left one.
+    pub fn use_ring(&self, ring_bytes: u64) {
+        let file_bytes = self.options.settle_bytes.min(ring_bytes / RING_FILES_MIN);
+        self.state.lock().layout = Layout::Ring { file_bytes, ring_bytes };
     }
 
     /// The directory at `path` of the volume, for a log that uses the journal.
@@ -222,30 +248,82 @@ impl Journal {
         if sync.bytes() > self.options.entry_bytes_max {
             return None;
         }
-        let (position, bytes) = sync.read_back()?;
         let path = path_of(directory, sync.file_name());
-        let entry = Entry { path: &path, position, bytes: &bytes };
-        let header = entry.header()?;
+        let mut entries = Vec::new();
+        let mut position = sync.position();
+        for bytes in sync.batches()?.iter() {
+            let entry = Entry { path: &path, position, bytes };
+            entries.push(EncodedEntry { header: entry.header()?, bytes: bytes.clone() });
+            position = entry.end();
+        }
+
         let mut state = self.state.lock();
-        let is_full =
-            state.bytes + state.sealed_bytes >= 3 * self.options.settle_bytes || state.round.bytes() >= ROUND_BYTES_MAX;
+        let round_bytes = state.round.bytes();
+        let bytes = state.sealed_bytes + state.bytes + round_bytes;
+        let is_full = match state.layout {
+            Layout::SingleUse => bytes >= 3 * self.options.settle_bytes || round_bytes >= ROUND_BYTES_MAX,
+            // The last round of a file goes beyond its size.
+            Layout::Ring { file_bytes, ring_bytes } => bytes >= ring_bytes || round_bytes >= file_bytes / 2,
+        };
         if is_full || state.failure.is_some() || state.covered.has_failed(&path) {
             return None;
         }
-        state.bytes += entry.stored_bytes() as u64;
-        let path = state.covered.note_added(&entry, sync);
-        let round = state.round.add(path, &header, &bytes);
+        let path = state.covered.note_added(&path, sync, self.options.log_sync_bytes);
+        let round = state.round.add(path, entries);
         Some(JournaledSync { journal: Arc::clone(self), round, sync: sync.duplicate() })
     }
 
-    /// Whether [`Journal::settle`] is due, because the journal is large, could not be written, or keeps a removed file
-    /// open.
+    /// Whether [`Journal::maintain`] or [`Journal::settle`] should settle the journal, because it is large, could not
+    /// be written, or keeps a removed file open.
     pub fn is_due(&self) -> bool {
         let state = self.state.lock();
-        state.bytes >= self.options.settle_bytes || state.failure.is_some() || state.holds_removed_file
+        let due_bytes = match state.layout {
+            Layout::SingleUse => self.options.settle_bytes,
+            // Settling costs a sync for each log. So it comes later if there are many, and few need only a small ring.
+            Layout::Ring { file_bytes, ring_bytes } => (state.covered.len() as u64)
+                .saturating_mul(self.options.log_sync_bytes)
+                .clamp(file_bytes, ring_bytes / 2),
+        };
+        // The bytes of a settling that has failed still fill the journal.
+        let bytes = state.bytes + state.round.bytes() + if self.sealed.is_locked() { 0 } else { state.sealed_bytes };
+        bytes >= due_bytes || state.failure.is_some() || state.must_settle
     }
 
-    /// Whether the journal has entries for the log in `directory`. It keeps a file of that log open then.
+    /// Whether [`Journal::maintain`] has anything to do.
+    pub fn needs_maintenance(&self) -> bool {
+        self.is_due() || self.state.lock().covered.has_due()
+    }
+
+    /// Settles the journal if that [is due](Journal::is_due), but keeps the files of a ring for their next use.
+    /// Otherwise it syncs the files of the logs that have many new entries, or were [released](Journal::release).
+    /// Blocks.
+    ///
+    /// # Errors
+    /// As [`Journal::settle`].
+    pub fn maintain(&self) -> Result<(), LogError> {
+        let is_due = self.is_due();
+        let mut sealed = self.sealed.lock();
+        if !is_due {
+            let syncs = self.state.lock().covered.take_due();
+            self.sync_logs(syncs);
+            if !self.state.lock().must_settle {
+                return Ok(());
+            }
+        }
+        self.settle_sealed(&mut sealed)?.round_failure.map_or(Ok(()), Err)
+    }
+
+    /// Has [`Journal::maintain`] sync and close the files of the log in `directory`. Call this after parking the log.
+    pub fn release(&self, directory: &str) {
+        self.state.lock().covered.make_due(directory);
+    }
+
+    /// Whether the journal keeps the file of any log open, because it has yet to sync it.
+    pub fn has_unsynced_logs(&self) -> bool {
+        self.state.lock().covered.has_unsynced()
+    }
+
+    /// Whether the journal has entries for the log in `directory`. It may keep a file of that log open then.
     pub fn covers(&self, directory: &str) -> bool {
         self.state.lock().covered.in_directory(directory).next().is_some()
     }
@@ -256,8 +334,8 @@ impl Journal {
         self.state.lock().covered.give_up_missing(is_wanted)
     }
 
-    /// Syncs the files that have entries so far, and removes these entries. Blocks. Other threads can add entries and
-    /// write rounds meanwhile.
+    /// Syncs the files that have entries so far, and removes these entries, with all old bytes in a ring. Blocks.
+    /// Other threads can add entries and write rounds meanwhile.
     ///
     /// # Errors
     /// When the journal's own files cannot be read, written or removed, also in a round since the last call. Nothing is
@@ -265,6 +343,7 @@ impl Journal {
     /// log gets the error at its next sync or opening.
     pub fn settle(&self) -> Result<(), LogError> {
         let mut sealed = self.sealed.lock();
+        sealed.disposal = Disposal::Remove;
         self.settle_sealed(&mut sealed)?.round_failure.map_or(Ok(()), Err)
     }
 
@@ -289,17 +368,25 @@ impl Journal {
         let (sealed_end, round_failure) = {
             let mut writer = self.writer.lock();
             self.write_round(&mut writer);
-            sealed.add(writer.seal());
+            sealed.numbers.extend(writer.seal());
             let mut state = self.state.lock();
-            let unwritten_bytes = state.round.bytes() as u64;
-            state.sealed_bytes += std::mem::replace(&mut state.bytes, unwritten_bytes) - unwritten_bytes;
-            state.holds_removed_file = false;
+            // A file that has failed is never used again, and a full disk needs the room.
+            if state.layout == Layout::SingleUse || state.failure.is_some() {
+                sealed.disposal = Disposal::Remove;
+            }
+            // This cannot wait, or the next round would take a spare with old messages.
+            if sealed.disposal == Disposal::Remove {
+                sealed.loose_spares.append(&mut writer.spares);
+            }
+            state.sealed_bytes += std::mem::take(&mut state.bytes);
+            state.must_settle = false;
             (writer.number(), state.failure.take())
         };
-        self.sync_covered(sealed_end);
+        let syncs = self.state.lock().covered.take_all();
+        self.sync_logs(syncs);
         let storage = self.volume.directory(JOURNAL_DIRECTORY);
         let unwritten = self.state.lock().covered.needing(|need| matches!(need, Need::Rewrite));
-        let kept = sealed.write_back(&*self.volume, &*storage, &unwritten)?;
+        let kept = replay(&*self.volume, &sealed.numbers, &unwritten, self.side_by_side)?;
         for path in &unwritten {
             match kept.get(&**path) {
                 None => self.state.lock().covered.note_need(path, Need::Nothing, sealed_end),
@@ -308,38 +395,38 @@ impl Journal {
             }
         }
         let staying = self.state.lock().covered.needing(|need| matches!(need, Need::Rewrite | Need::ItsLog));
-        sealed.keep_only(&*storage, staying)?;
+        let spares = sealed.keep_only(&*storage, staying)?;
+        self.writer.lock().spares.extend(spares);
         let mut state = self.state.lock();
         state.sealed_bytes = 0;
         state.covered.forget_settled(sealed_end);
         Ok(Settled { kept, round_failure })
     }
 
-    /// Syncs the files that have entries.
-    fn sync_covered(&self, sealed_end: u64) {
-        let unsynced = self.state.lock().covered.unsynced();
-        let (file_count, unsynced) = (unsynced.len(), Mutex::new(unsynced.into_iter()));
-        let next = || unsynced.lock().next();
-        (self.side_by_side)(file_count, &|| {
-            while let Some((path, sync)) = next() {
-                match sync.run() {
-                    Ok(()) => self.state.lock().covered.note_need(&path, Need::Nothing, sealed_end),
-                    Err(_) => self.state.lock().covered.note_failed_sync(&path),
-                }
+    /// The caller has locked `sealed`, so none of these files is cut or replaced meanwhile.
+    fn sync_logs(&self, syncs: Vec<DueSync>) {
+        side_by_side::for_each(self.side_by_side, syncs, |due| {
+            let outcome = due.sync.run();
+            let mut state = self.state.lock();
+            if outcome.is_ok() {
+                state.covered.note_synced(&due);
+            } else {
+                state.covered.note_failed_sync(&due.path);
+                state.must_settle = true;
             }
         });
     }
 
     /// Writes and syncs the entries that wait.
     fn write_round(&self, writer: &mut RoundWriter) {
-        let round = {
-            let mut state = self.state.lock();
-            let round = std::mem::take(&mut state.round);
-            round.paths().for_each(|path| state.covered.note_written(path, writer.number()));
-            round
-        };
-        if let Err(error) = writer.write(round) {
-            self.state.lock().failure.get_or_insert(error);
+        let mut state = self.state.lock();
+        let round = std::mem::take(&mut state.round);
+        round.paths().for_each(|path| state.covered.note_written(path, writer.number()));
+        let layout = state.layout;
+        drop(state);
+        match writer.write(&round, layout) {
+            Ok(bytes) => self.state.lock().bytes += bytes,
+            Err(error) => _ = self.state.lock().failure.get_or_insert(error),
         }
     }
 }

@@ -70,6 +70,7 @@
 mod bad_sectors;
 mod batch;
 mod batch_scanner;
+pub mod buffers;
 mod checkpoint;
 mod checksum;
 mod client_times;

@@ -17,8 +17,8 @@ use crate::batch::builder::{BatchBuilder, Watermarks};
 use crate::batch::header::{BatchHeader, FLAG_CODEC_MASK, FLAGS_AT, HEADER_BYTES, LeaderPart, MAGIC, ProducerStamp};
 use crate::batch::{BATCH_BYTES_MAX, Batch, BatchError, BatchRole, OpenBatch};
 use crate::codec::Cursor;
-use crate::compression;
 use crate::record::{RecordFault, RecordParts};
+use crate::{buffers, compression};
 
 pub use content::Content;
 use content::Encoding;
@@ -192,7 +192,7 @@ impl EncodedBatch {
             return Err(BatchError::Unsupported { feature: "transactions" });
         }
         let producer = batch.header().producer.filter(|_| batch.is_merged());
-        let (header, mut bytes) = (BatchHeader { producer, ..*batch.header() }, batch.bytes().to_vec());
+        let (header, mut bytes) = (BatchHeader { producer, ..*batch.header() }, buffers::copy_of(batch.bytes()));
         header.encode_into(&mut bytes, BatchRole::Plain);
         Ok(Self { copied_time: Some(header.append_time), ..Self::unchecked(header, bytes) })
     }
@@ -202,7 +202,7 @@ impl EncodedBatch {
     /// # Errors
     /// When the batch is encrypted, or part of a transaction.
     pub fn mirror_of(batch: &Batch) -> Result<Self, BatchError> {
-        let (header, bytes) = (*batch.header(), batch.bytes().to_vec());
+        let (header, bytes) = (*batch.header(), buffers::copy_of(batch.bytes()));
         if header.is_encrypted || batch.role() != BatchRole::Plain {
             return Err(BatchError::Unsupported { feature: "a copy of an encrypted or transactional batch" });
         }

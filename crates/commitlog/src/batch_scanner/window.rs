@@ -4,8 +4,9 @@
 use std::io;
 use std::ops::Range;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
+use crate::buffers;
 use crate::storage::BLOCK_BYTES;
 
 /// A contiguous part of a file.
@@ -59,21 +60,21 @@ impl Window {
         let result = read(&mut memory[at..at + fresh], fresh_from);
         let count = *result.as_ref().unwrap_or(&0);
         let count = count.min(usize::try_from(limit.saturating_sub(fresh_from)).unwrap_or(usize::MAX));
-        *self = Self { memory: memory.freeze(), held: at - kept.len()..at + count, position: begins };
+        *self = Self { memory: buffers::into_bytes(memory), held: at - kept.len()..at + count, position: begins };
         result.map(drop)
     }
 
     /// Returns memory of at least `needed` bytes. The `kept` bytes are moved so that they end `before` bytes after
     /// the first aligned block begins.
-    fn make_room(&mut self, kept: &Range<usize>, before: usize, needed: usize) -> BytesMut {
-        let place = |memory: &BytesMut| first_block(memory) + before - kept.len();
+    fn make_room(&mut self, kept: &Range<usize>, before: usize, needed: usize) -> Vec<u8> {
+        let place = |memory: &[u8]| first_block(memory) + before - kept.len();
         let copied = |old: &[u8]| {
-            let mut memory = BytesMut::zeroed(needed);
+            let mut memory = buffers::to_overwrite(needed);
             let at = place(&memory);
             memory[at..at + kept.len()].copy_from_slice(&old[kept.clone()]);
             memory
         };
-        match std::mem::take(&mut self.memory).try_into_mut() {
+        match std::mem::take(&mut self.memory).try_into_mut().map(Vec::from) {
             Ok(mut memory) if memory.len() >= needed => {
                 let at = place(&memory);
                 memory.copy_within(kept.clone(), at);
@@ -86,7 +87,7 @@ impl Window {
 }
 
 /// The first position in memory that is aligned to a block.
-fn first_block(memory: &BytesMut) -> usize {
+fn first_block(memory: &[u8]) -> usize {
     memory.as_ptr().align_offset(BLOCK_BYTES).min(BLOCK_BYTES)
 }
 

@@ -1,5 +1,6 @@
 //! Appends batches to the active segment and begins a new segment when one is due.
 
+use std::borrow::Cow;
 use std::io::IoSlice;
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,11 +14,11 @@ use crate::batch::{Batch, BatchBuilder, BatchHeader, BatchRole, EncodedBatch, Wa
 use crate::encryption::data_key::ENCRYPTION_BYTES;
 use crate::encryption::{KeyError, segment_key};
 use crate::error::{AppendError, KeyFileError, LogError};
-use crate::file_names;
 use crate::segment::Segment;
 use crate::segment_index::IndexEntry;
 use crate::small_file;
 use crate::stored_times::{is_ahead, next_time};
+use crate::{buffers, file_names};
 
 /// An index entry stores a file position in 32 bits, so a segment must end before this limit.
 const SEGMENT_BYTES_LIMIT: u64 = u32::MAX as u64;
@@ -61,8 +62,10 @@ impl CommitLog {
         let stored = self.active_segment().stored(&header, bytes).map_err(AppendError::Key)?;
         let position = self.write(&mut [IoSlice::new(&stored)])?;
         let stored_bytes = stored.len() as u64;
+        let encrypted = owned(stored);
         let kept =
             if bytes.len() <= self.options.tail_bytes_max { Some(builder.take_sealed(&mut self.spare)) } else { None };
+        self.keep_until_synced(position, encrypted.or_else(|| kept.clone()));
         self.publish(position, stored_bytes, header, role, kept);
         builder.clear();
         Ok(Appended { offsets: base..end, time })
@@ -90,7 +93,9 @@ impl CommitLog {
         let stored = self.active_segment().stored(&header, &bytes).map_err(AppendError::Key)?;
         let position = self.write(&mut [IoSlice::new(&stored)])?;
         let stored_bytes = stored.len() as u64;
-        let kept = (bytes.len() <= self.options.tail_bytes_max).then(|| Bytes::from(bytes));
+        let encrypted = owned(stored);
+        let kept = Some(buffers::into_bytes(bytes)).filter(|bytes| bytes.len() <= self.options.tail_bytes_max);
+        self.keep_until_synced(position, encrypted.or_else(|| kept.clone()));
         self.publish(position, stored_bytes, header, role, kept);
         Ok(Appended { offsets: base..end, time })
     }
@@ -139,13 +144,19 @@ impl CommitLog {
                 for batch in batches {
                     key.seal(batch.header(), batch.bytes(), &mut sealed).map_err(AppendError::Key)?;
                 }
-                self.write(&mut [IoSlice::new(&sealed)])?
+                let position = self.write(&mut [IoSlice::new(&sealed)])?;
+                self.keep_until_synced(position, Some(sealed.into()));
+                position
             }
         };
         for batch in batches {
             // Copied, because the batch shares memory with all other batches of this call.
             let bytes = batch.bytes();
-            let kept = (bytes.len() <= self.options.tail_bytes_max).then(|| Bytes::copy_from_slice(bytes));
+            let kept =
+                (bytes.len() <= self.options.tail_bytes_max).then(|| buffers::into_bytes(buffers::copy_of(bytes)));
+            if self.active_segment().key().is_none() {
+                self.keep_until_synced(position, kept.clone());
+            }
             let stored_bytes = batch.bytes().len() as u64 + extra_bytes;
             self.publish(position, stored_bytes, *batch.header(), batch.role(), kept);
             position += stored_bytes;
@@ -191,6 +202,15 @@ impl CommitLog {
             Ok(()) if error.is_disk_full() => Err(error.into()),
             Ok(()) => Err(self.fail(error)),
             Err(doubt) => Err(self.fail(doubt)),
+        }
+    }
+
+    fn keep_until_synced(&mut self, position: u64, stored: Option<Bytes>) {
+        if self.options.sync == SyncPolicy::Commit
+            && let Some(stored) = stored
+            && let Some(active) = &mut self.active
+        {
+            active.unsynced.push(position, stored);
         }
     }
 
@@ -376,5 +396,13 @@ impl CommitLog {
         let file = segment.open_file(self.storage())?;
         segment.hold_index(self.storage())?;
         Ok(Active::new(segment, file))
+    }
+}
+
+/// The stored form of a batch, if it differs from the batch.
+fn owned(stored: Cow<'_, [u8]>) -> Option<Bytes> {
+    match stored {
+        Cow::Owned(encrypted) => Some(encrypted.into()),
+        Cow::Borrowed(_) => None,
     }
 }

@@ -1,5 +1,6 @@
 //! Makes appended records durable: sync, checkpoint and parking. The caller decides when each of them is due.
 
+use std::borrow::Cow;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -30,6 +31,8 @@ pub struct PendingSync {
     failed: Arc<Mutex<bool>>,
     /// The part of the file that is not durable yet.
     unsynced: Range<u64>,
+    /// The bytes of that part, if the log still had them in memory.
+    batches: Option<Vec<Bytes>>,
     end: Offset,
     truncation_count: u64,
 }
@@ -55,12 +58,22 @@ impl PendingSync {
     /// Another sync of the same file, which shares its failures with this one.
     pub(crate) fn duplicate(&self) -> Self {
         let (file, file_name, failed) = (Arc::clone(&self.file), Arc::clone(&self.file_name), Arc::clone(&self.failed));
-        Self { file, file_name, failed, unsynced: self.unsynced.clone(), ..*self }
+        Self { file, file_name, failed, unsynced: self.unsynced.clone(), batches: None, ..*self }
     }
 
-    /// The bytes that it makes durable, and their file position. `None` if the file does not show whole batches there,
-    /// for example because the system has failed to write them and has dropped them.
-    pub(crate) fn read_back(&self) -> Option<(u64, Bytes)> {
+    /// The file position of the first byte that it makes durable.
+    pub(crate) fn position(&self) -> u64 {
+        self.unsynced.start
+    }
+
+    /// The bytes that it makes durable, in pieces of whole batches.
+    pub(crate) fn batches(&self) -> Option<Cow<'_, [Bytes]>> {
+        self.batches.as_deref().map(Cow::Borrowed).or_else(|| Some(vec![self.read_back()?].into()))
+    }
+
+    /// `None` if the file does not show whole batches, for example because the system has failed to write them and has
+    /// dropped them.
+    fn read_back(&self) -> Option<Bytes> {
         let mut bytes = vec![0; usize::try_from(self.bytes()).ok()?];
         self.file.read_at(&mut bytes, self.unsynced.start).ok().filter(|count| *count == bytes.len())?;
         let bytes = Bytes::from(bytes);
@@ -68,7 +81,7 @@ impl PendingSync {
         while verified < bytes.len() {
             verified += Batch::verify(&bytes.slice(verified..)).ok()?.bytes().len();
         }
-        Some((self.unsynced.start, bytes))
+        Some(bytes)
     }
 }
 
@@ -109,6 +122,7 @@ impl CommitLog {
             file_name: active.segment.log_name().into(),
             failed: Arc::clone(&active.sync_failed),
             unsynced: active.durable_bytes..active.segment.log_bytes(),
+            batches: active.unsynced.filling(&(active.durable_bytes..active.segment.log_bytes())),
             end,
             truncation_count: self.truncation_count,
         }))
@@ -130,6 +144,7 @@ impl CommitLog {
             Ok(()) => {
                 if let Some(active) = active {
                     active.durable_bytes = active.durable_bytes.max(pending.unsynced.end);
+                    active.unsynced.drop_before(active.durable_bytes);
                 }
                 let durable_end = self.durable_end().max(pending.end);
                 self.shared.set_durable_end(durable_end);

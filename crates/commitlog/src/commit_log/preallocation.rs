@@ -36,6 +36,11 @@ pub(crate) struct Preallocation {
 }
 
 impl Preallocation {
+    /// For a file that is overwritten from its start, and already has this length.
+    pub(crate) fn up_to(end: u64) -> Self {
+        Self { end, ..Self::default() }
+    }
+
     /// The zeros to write before a sync of these bytes. No zeros go beyond `file_bytes_max`.
     pub(crate) fn before_sync(&mut self, unsynced: Range<u64>, file_bytes_max: u64) -> Option<Range<u64>> {
         if self.sync_count == 0 {

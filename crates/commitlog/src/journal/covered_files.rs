@@ -1,7 +1,7 @@
 //! Which log files have entries in the journal, and what each needs before its entries may go. No I/O happens here.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::sync::Arc;
 
 use crate::commit_log::PendingSync;
@@ -30,6 +30,17 @@ struct Covered {
     end: u64,
     /// The number of the journal file with its newest entry.
     newest: u64,
+    /// The file position up to which the file itself is synced, or is about to be.
+    synced_end: u64,
+}
+
+/// The sync of one file between two settlings.
+#[derive(Debug)]
+pub(super) struct DueSync {
+    pub(super) path: Arc<str>,
+    pub(super) sync: PendingSync,
+    /// The end of the file's entries before the sync.
+    end: u64,
 }
 
 /// The files that have entries, by path.
@@ -39,26 +50,76 @@ pub(super) struct CoveredFiles {
     /// Files of which a sync has failed while they had entries. The medium may report a failure only once, and it may
     /// have reported it to the journal. So their syncs fail until their logs are opened again.
     failed: BTreeSet<Arc<str>>,
+    /// The files to sync before the next settling.
+    due: BTreeSet<Arc<str>>,
 }
 
 impl CoveredFiles {
     /// Notes an entry that a crash has left in the journal file `number`.
     pub(super) fn note_found(&mut self, entry: &Entry<'_>, number: u64) {
-        self.note(entry, Need::Rewrite, number);
+        self.note(entry.path, entry.position..entry.end(), Need::Rewrite, number);
     }
 
-    /// Notes an entry of the next round. Returns its path.
-    pub(super) fn note_added(&mut self, entry: &Entry<'_>, sync: &PendingSync) -> Arc<str> {
-        self.note(entry, Need::Sync(sync.duplicate()), NOT_WRITTEN)
-    }
-
-    fn note(&mut self, entry: &Entry<'_>, need: Need, newest: u64) -> Arc<str> {
-        let (path, end) = match self.files.get_key_value(entry.path) {
-            Some((path, known)) => (Arc::clone(path), known.end.max(entry.end())),
-            None => (Arc::from(entry.path), entry.end()),
-        };
-        self.files.insert(Arc::clone(&path), Covered { need, end, newest });
+    /// Notes entries of the next round. Their file becomes due once it has `step_bytes` to sync. Returns its path.
+    pub(super) fn note_added(&mut self, path: &str, sync: &PendingSync, step_bytes: u64) -> Arc<str> {
+        let place = sync.position()..sync.position() + sync.bytes();
+        let path = self.note(path, place, Need::Sync(sync.duplicate()), NOT_WRITTEN);
+        if self.files.get(&path).is_some_and(|file| file.end - file.synced_end >= step_bytes) {
+            self.due.insert(Arc::clone(&path));
+        }
         path
+    }
+
+    fn note(&mut self, path: &str, place: Range<u64>, need: Need, newest: u64) -> Arc<str> {
+        let mut file = Covered { need, end: place.end, newest, synced_end: place.start };
+        let known = self.files.get_key_value(path);
+        // After a gap between its entries, the log has synced the file itself.
+        if let Some((_, known)) = known.filter(|(_, known)| known.end >= place.start) {
+            file.end = file.end.max(known.end);
+            file.synced_end = known.synced_end;
+        }
+        let path = known.map_or_else(|| Arc::from(path), |(path, _)| Arc::clone(path));
+        self.files.insert(Arc::clone(&path), file);
+        path
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.files.len()
+    }
+
+    /// Whether any file waits for a sync, and so is kept open.
+    pub(super) fn has_unsynced(&self) -> bool {
+        self.files.values().any(|file| matches!(file.need, Need::Sync(_)))
+    }
+
+    pub(super) fn make_due(&mut self, directory: &str) {
+        let paths = Vec::from_iter(self.in_directory(directory).map(|(path, _)| Arc::clone(path)));
+        self.due.extend(paths);
+    }
+
+    pub(super) fn has_due(&self) -> bool {
+        !self.due.is_empty()
+    }
+
+    pub(super) fn take_due(&mut self) -> Vec<DueSync> {
+        let mut syncs = Vec::new();
+        for path in std::mem::take(&mut self.due) {
+            if let Some(Covered { need: Need::Sync(sync), end, synced_end, .. }) = self.files.get_mut(&path) {
+                *synced_end = *end;
+                syncs.push(DueSync { path, sync: sync.duplicate(), end: *end });
+            }
+        }
+        syncs
+    }
+
+    /// Closes the file, unless it has got further entries during the sync.
+    pub(super) fn note_synced(&mut self, due: &DueSync) {
+        if let Some(file) = self.files.get_mut(&due.path)
+            && file.end == due.end
+            && matches!(file.need, Need::Sync(_))
+        {
+            file.need = Need::Nothing;
+        }
     }
 
     /// Notes that the newest entry of a file goes into the journal file `number`.
@@ -119,13 +180,10 @@ impl CoveredFiles {
         self.files.retain(|_, file| file.newest >= sealed_end || !matches!(file.need, Need::Nothing));
     }
 
-    /// The files that need a sync.
-    pub(super) fn unsynced(&self) -> Vec<(Arc<str>, PendingSync)> {
-        let sync = |(path, file): (&Arc<str>, &Covered)| match &file.need {
-            Need::Sync(sync) => Some((Arc::clone(path), sync.duplicate())),
-            Need::Rewrite | Need::ItsLog | Need::Nothing => None,
-        };
-        self.files.iter().filter_map(sync).collect()
+    /// Takes the syncs of all files that need one.
+    pub(super) fn take_all(&mut self) -> Vec<DueSync> {
+        self.due.extend(self.files.keys().cloned());
+        self.take_due()
     }
 
     /// The files with such a need.

@@ -7,6 +7,8 @@
 use std::io::{self, IoSlice};
 use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
+
 use crate::directory_lock::DirectoryLockError;
 use crate::file_names;
 use crate::journal::Journal;
@@ -45,13 +47,15 @@ impl GuardedDirectory {
     fn on_removed(&self, name: &str) {
         if let Some(path) = self.log_path(name) {
             let mut state = self.journal.state.lock();
-            state.holds_removed_file |= state.covered.reaching(&path, 0).is_some();
+            state.must_settle |= state.covered.reaching(&path, 0).is_some();
         }
     }
 
     fn guarded(&self, name: &str, below: Arc<dyn StorageFile>) -> Arc<dyn StorageFile> {
         match self.log_path(name) {
-            Some(path) => Arc::new(GuardedFile { journal: Arc::downgrade(&self.journal), path, below }),
+            Some(path) => {
+                Arc::new(GuardedFile { journal: Arc::downgrade(&self.journal), path, below, syncing: Mutex::default() })
+            }
             None => below,
         }
     }
@@ -112,6 +116,9 @@ struct GuardedFile {
     journal: Weak<Journal>,
     path: String,
     below: Arc<dyn StorageFile>,
+    /// The journal and a log that was parked meanwhile may both sync this handle. If they did so at the same time, the
+    /// system would report a failure to only one of them.
+    syncing: Mutex<()>,
 }
 
 impl GuardedFile {
@@ -131,6 +138,7 @@ impl StorageFile for GuardedFile {
 
     fn sync(&self) -> io::Result<()> {
         let journal = self.journal()?;
+        let _syncing = self.syncing.lock();
         if journal.state.lock().covered.has_failed(&self.path) {
             return Err(io::Error::other("an earlier sync of this file failed"));
         }

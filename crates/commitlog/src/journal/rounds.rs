@@ -1,36 +1,48 @@
 //! Gathers entries into a round, and writes and syncs one round after the other.
 
-use std::io::IoSlice;
+use std::io::{self, IoSlice};
 use std::sync::{Arc, OnceLock};
 
+use bytes::Bytes;
+
 use crate::commit_log::Preallocation;
+use crate::encryption::random;
 use crate::error::LogError;
+use crate::journal::entry::{Salt, ring_header};
 use crate::journal::stored;
 use crate::small_file;
-use crate::storage::{Storage, StorageFile};
+use crate::storage::{BLOCK_BYTES, Storage, StorageFile};
 
 /// Whether a round is durable in the journal. It is set once the round was written, or could not be.
 pub(super) type RoundOutcome = Arc<OnceLock<bool>>;
 
+/// An entry that shares its bytes with its log.
+#[derive(Debug)]
+pub(super) struct EncodedEntry {
+    pub(super) header: Vec<u8>,
+    pub(super) bytes: Bytes,
+}
+
 /// Entries that are synced together.
 #[derive(Debug, Default)]
 pub(super) struct Round {
-    content: Vec<u8>,
+    entries: Vec<EncodedEntry>,
+    bytes: u64,
     paths: Vec<Arc<str>>,
     outcome: RoundOutcome,
 }
 
 impl Round {
-    /// Adds an entry for the file at `path`.
-    pub(super) fn add(&mut self, path: Arc<str>, header: &[u8], bytes: &[u8]) -> RoundOutcome {
-        self.content.extend_from_slice(header);
-        self.content.extend_from_slice(bytes);
+    /// Adds entries for the file at `path`.
+    pub(super) fn add(&mut self, path: Arc<str>, entries: Vec<EncodedEntry>) -> RoundOutcome {
+        self.bytes += entries.iter().map(|entry| (entry.header.len() + entry.bytes.len()) as u64).sum::<u64>();
+        self.entries.extend(entries);
         self.paths.push(path);
         Arc::clone(&self.outcome)
     }
 
-    pub(super) fn bytes(&self) -> usize {
-        self.content.len()
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     pub(super) fn paths(&self) -> impl Iterator<Item = &str> {
@@ -44,25 +56,45 @@ pub(super) struct RoundWriter {
     storage: Arc<dyn Storage>,
     number: u64,
     file: NewestFile,
+    /// The numbers of the files that were filled since the journal was last sealed.
+    full: Vec<u64>,
+    /// The numbers of the settled files that wait for their next use.
+    pub(super) spares: Vec<u64>,
 }
 
 #[derive(Debug)]
 enum NewestFile {
-    /// The next round creates it.
+    /// The next round begins it.
     None,
-    Open {
-        file: Arc<dyn StorageFile>,
-        bytes: u64,
-        zeros: Preallocation,
-    },
+    Open(OpenFile),
     /// It may end with a part of a round. Entries behind that would not be found.
     Failed,
 }
 
+#[derive(Debug)]
+struct OpenFile {
+    file: Arc<dyn StorageFile>,
+    /// Where the next round begins.
+    end: u64,
+    zeros: Preallocation,
+    /// `None` in format 1.
+    salt: Option<Salt>,
+}
+
+/// How the journal uses its files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Layout {
+    /// Format 1: one file grows until it is settled, and is then removed.
+    #[default]
+    SingleUse,
+    /// Format 2: files of a fixed size are used again and again.
+    Ring { file_bytes: u64, ring_bytes: u64 },
+}
+
 impl RoundWriter {
     /// A writer whose first file gets this number.
-    pub(super) fn new(storage: Arc<dyn Storage>, number: u64) -> Self {
-        Self { storage, number, file: NewestFile::None }
+    pub(super) fn new(storage: Arc<dyn Storage>, number: u64, spares: Vec<u64>) -> Self {
+        Self { storage, number, file: NewestFile::None, full: Vec::new(), spares }
     }
 
     /// The number of the file that the next round goes to.
@@ -70,40 +102,91 @@ impl RoundWriter {
         self.number
     }
 
-    /// Closes the newest file, and returns its number if there may be one.
-    pub(super) fn seal(&mut self) -> Option<u64> {
-        let sealed = self.number;
-        self.number = sealed.saturating_add(1);
-        (!matches!(std::mem::replace(&mut self.file, NewestFile::None), NewestFile::None)).then_some(sealed)
+    /// Closes the newest file. Returns the numbers of the files that may have got entries since the last call.
+    pub(super) fn seal(&mut self) -> Vec<u64> {
+        self.close();
+        std::mem::take(&mut self.full)
     }
 
-    /// Writes and syncs a round, and sets its outcome. After an error, rounds fail until the file is sealed.
-    pub(super) fn write(&mut self, round: Round) -> Result<(), LogError> {
-        let written = if round.content.is_empty() { Ok(true) } else { self.append(&round.content) };
-        round.outcome.get_or_init(|| matches!(written, Ok(true)));
-        written.map(drop)
+    fn close(&mut self) {
+        if !matches!(std::mem::replace(&mut self.file, NewestFile::None), NewestFile::None) {
+            self.full.push(self.number);
+        }
+        self.number = self.number.saturating_add(1);
     }
 
-    /// Returns whether the content is durable.
-    fn append(&mut self, content: &[u8]) -> Result<bool, LogError> {
+    /// Writes and syncs a round, and sets its outcome. Returns the bytes that it takes in the file. After an error,
+    /// rounds fail until the file is sealed.
+    pub(super) fn write(&mut self, round: &Round, layout: Layout) -> Result<u64, LogError> {
+        let written = if round.entries.is_empty() { Ok(Some(0)) } else { self.append(round, layout) };
+        round.outcome.get_or_init(|| matches!(written, Ok(Some(_))));
+        written.map(Option::unwrap_or_default)
+    }
+
+    /// Returns `None` if an earlier round has failed.
+    fn append(&mut self, round: &Round, layout: Layout) -> Result<Option<u64>, LogError> {
         let number = self.number;
         let failed = |operation| move |error| stored::error(operation, number, error);
-        let (file, bytes, mut zeros) = match std::mem::replace(&mut self.file, NewestFile::Failed) {
-            NewestFile::Failed => return Ok(false),
-            NewestFile::Open { file, bytes, zeros } => (file, bytes, zeros),
+        let mut open = match std::mem::replace(&mut self.file, NewestFile::Failed) {
+            NewestFile::Failed => return Ok(None),
+            NewestFile::Open(open) => open,
             NewestFile::None => {
-                let file = self.storage.create(&stored::name(number)).map_err(failed("create"))?;
+                let open = self.begin_file(layout).map_err(failed("create"))?;
                 small_file::sync_directory(&*self.storage)?;
-                (file, 0, Preallocation::default())
+                open
             }
         };
-        let end = bytes + content.len() as u64;
-        // Zeros are no entry, so a reader ends there.
-        let ahead = zeros.before_sync(bytes..end, u64::MAX).map_or(0, |ahead| ahead.end - ahead.start);
-        let ahead = vec![0; usize::try_from(ahead).unwrap_or_default()];
-        file.append(bytes, &mut [IoSlice::new(content), IoSlice::new(&ahead)]).map_err(failed("write"))?;
-        file.sync().map_err(failed("sync"))?;
-        self.file = NewestFile::Open { file, bytes: end, zeros };
-        Ok(true)
+        let file_bytes = match layout {
+            Layout::SingleUse => u64::MAX,
+            Layout::Ring { file_bytes, .. } => file_bytes,
+        };
+        let bytes = open.append(round, file_bytes).map_err(failed("write"))?;
+        open.file.sync().map_err(failed("sync"))?;
+        let is_full = open.end >= file_bytes;
+        self.file = NewestFile::Open(open);
+        if is_full {
+            self.close();
+        }
+        Ok(Some(bytes))
+    }
+
+    fn begin_file(&mut self, layout: Layout) -> io::Result<OpenFile> {
+        let name = stored::name(self.number);
+        if layout == Layout::SingleUse {
+            return Ok(OpenFile {
+                file: self.storage.create(&name)?,
+                end: 0,
+                zeros: Preallocation::default(),
+                salt: None,
+            });
+        }
+
+        let salt = random().map_err(io::Error::other)?;
+        let spare = self.spares.last().copied().map(stored::spare_name);
+        let file = spare.as_ref().map_or_else(|| self.storage.create(&name), |spare| self.storage.open(spare))?;
+        file.append(0, &mut [IoSlice::new(&ring_header(salt))])?;
+        if let Some(spare) = spare {
+            // Under its new name and with its old salt, the file would bring its old entries back.
+            file.sync()?;
+            self.storage.rename(&spare, &name)?;
+            self.spares.pop();
+        }
+        Ok(OpenFile { zeros: Preallocation::up_to(file.bytes()?), file, end: BLOCK_BYTES as u64, salt: Some(salt) })
+    }
+}
+
+impl OpenFile {
+    /// Returns the bytes that the round takes.
+    fn append(&mut self, round: &Round, file_bytes: u64) -> io::Result<u64> {
+        let salt = self.salt.as_slice().as_flattened();
+        let start = self.end;
+        let entries_end = start + round.bytes + (round.entries.len() * salt.len()) as u64;
+        // The ring is written in whole blocks. So the system reads none, and rewrites none with acknowledged entries.
+        self.end = if self.salt.is_some() { entries_end.next_multiple_of(BLOCK_BYTES as u64) } else { entries_end };
+        let zeros_end = self.zeros.before_sync(start..self.end, file_bytes).map_or(self.end, |ahead| ahead.end);
+        let zeros = vec![0; usize::try_from(zeros_end - entries_end).map_err(io::Error::other)?];
+        let parts = round.entries.iter().flat_map(|entry| [salt, &entry.header, &entry.bytes]);
+        self.file.append(start, &mut Vec::from_iter(parts.chain([&zeros[..]]).map(IoSlice::new)))?;
+        Ok(self.end - start)
     }
 }

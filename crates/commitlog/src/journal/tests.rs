@@ -1,6 +1,8 @@
 //! Logs that share a journal on a volume that fails. One script of appends, syncs, cuts and settlings runs with a power
 //! cut and with an error at each of its operations, and random scripts run with random faults.
 
+mod ring;
+
 use std::io::ErrorKind;
 
 use liftbridge_types::{LeaderEpoch, Offset, Timestamp};
@@ -9,6 +11,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::batch::BatchBuilder;
 use crate::commit_log::CommitLog;
+use crate::options::LogOptions;
 use crate::reader::LogView;
 use crate::rehearsal::Rehearsal;
 use crate::storage::{DiskVolume, FaultyVolume};
@@ -30,6 +33,9 @@ enum Step {
     Cut(usize, u64),
     Park(usize),
     Settle,
+    Maintain,
+    /// Makes the journal a ring, in which each file takes two rounds.
+    UseRing,
     /// Ends the process and begins another one. The machine keeps running.
     Restart,
 }
@@ -80,10 +86,13 @@ impl Server {
     fn start(&mut self) {
         self.journal = None;
         self.writers.iter_mut().for_each(|writer| (writer.log, writer.added) = (None, None));
-        self.journal = Journal::open(Arc::new(self.volume.clone()), JournalOptions::default()).ok();
+        let sizes = JournalOptions { log_sync_bytes: 500, ..JournalOptions::default() };
+        self.journal = Journal::open(Arc::new(self.volume.clone()), sizes).ok();
         for (writer, directory) in self.writers.iter_mut().zip(DIRECTORIES) {
+            // One log keeps no batches in memory, so that its entries are read back.
+            let options = LogOptions { tail_bytes_max: if directory == "logs/c" { 0 } else { 1024 }, ..options() };
             let opened =
-                self.journal.as_ref().and_then(|journal| CommitLog::open(journal.directory(directory), options()).ok());
+                self.journal.as_ref().and_then(|journal| CommitLog::open(journal.directory(directory), options).ok());
             writer.log = opened.map(|(log, _)| log);
             if let Some(log) = &writer.log {
                 let end = usize::try_from(log.log_end().get()).unwrap();
@@ -104,6 +113,8 @@ impl Server {
     fn step(&mut self, step: Step) {
         let number = match step {
             Step::Settle => return drop(self.journal.as_ref().map(|journal| journal.settle())),
+            Step::Maintain => return drop(self.journal.as_ref().map(|journal| journal.maintain())),
+            Step::UseRing => return self.journal.iter().for_each(|journal| journal.use_ring(ring::RING_BYTES)),
             Step::Restart => return self.start(),
             Step::Append(n) | Step::Add(n) | Step::Finish(n) | Step::Sync(n) | Step::Cut(n, _) | Step::Park(n) => n,
         };
@@ -138,8 +149,8 @@ impl Server {
                 *promised = (*promised).min(usize::try_from(end).unwrap());
                 log.truncate(Offset::new(end)).inspect(|()| written.truncate(usize::try_from(end).unwrap())).is_ok()
             }
-            Step::Park(_) => log.park(Offset::ZERO).is_ok(),
-            Step::Add(_) | Step::Settle | Step::Restart => true,
+            Step::Park(_) => log.park(Offset::ZERO).inspect(|()| journal.release(DIRECTORIES[number])).is_ok(),
+            Step::Add(_) | Step::Settle | Step::Maintain | Step::UseRing | Step::Restart => true,
         };
         if is_well {
             *promised = (*promised).max(usize::try_from(log.durable_end().get()).unwrap());
@@ -171,7 +182,8 @@ impl Server {
     }
 
     fn journal_files(&self) -> usize {
-        stored::numbers(&*self.volume.directory(JOURNAL_DIRECTORY)).unwrap().len()
+        let files = stored::list(&*self.volume.directory(JOURNAL_DIRECTORY)).unwrap();
+        files.in_use.len() + files.spares.len()
     }
 }
 
@@ -182,7 +194,7 @@ fn over_zeros() -> Vec<Step> {
 
 /// Rounds with one and with several logs, new segments, cuts of bytes that have entries, parking and settling.
 fn script() -> Vec<Step> {
-    use Step::{Add, Append, Cut, Finish, Park, Restart, Settle, Sync};
+    use Step::{Add, Append, Cut, Finish, Maintain, Park, Restart, Settle, Sync, UseRing};
     let round = [Append(0), Add(0), Append(1), Add(1), Append(0), Append(2), Add(2), Finish(1), Finish(0), Finish(2)];
     let rare = [
         &over_zeros()[..],
@@ -191,6 +203,14 @@ fn script() -> Vec<Step> {
         &[Restart],
         &[Append(0), Add(0), Settle, Sync(0), Finish(0)],
         &[Cut(2, 100)],
+        &[UseRing, Maintain],
+        &[Cut(0, 2)],
+        &[Park(1), Maintain],
+        &[Maintain],
+        &[Maintain],
+        &[Cut(1, 1)],
+        &[],
+        &[],
         &[],
     ];
     rare.iter().flat_map(|rare| round.iter().chain(*rare).copied()).collect()
@@ -238,7 +258,7 @@ fn a_power_cut_at_any_operation_of_the_start_loses_nothing_either() {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    (0..20, 0..3_usize, 1..4_u64).prop_map(|(kind, log, count)| match kind {
+    (0..25, 0..3_usize, 1..4_u64).prop_map(|(kind, log, count)| match kind {
         0..6 => Step::Append(log),
         6..11 => Step::Add(log),
         11..15 => Step::Finish(log),
@@ -246,6 +266,8 @@ fn step() -> impl Strategy<Value = Step> {
         16 => Step::Cut(log, count),
         17 => Step::Park(log),
         18 => Step::Settle,
+        19..22 => Step::Maintain,
+        22..24 => Step::UseRing,
         _ => Step::Restart,
     })
 }
@@ -278,9 +300,13 @@ fn server_with_one_round() -> Server {
 #[test]
 fn one_write_and_one_sync_make_a_round_durable() {
     let mut server = server_with_one_round();
+    // A log that keeps no batches in memory has to read them back.
+    for writer in &mut server.writers {
+        writer.log.as_mut().unwrap().set_options(LogOptions { tail_bytes_max: 1024, ..options() });
+    }
     server.run(&[0, 1, 2].map(Step::Append));
-    server.run(&[0, 1, 2].map(Step::Add));
     let before = server.volume.operation_count();
+    server.run(&[0, 1, 2].map(Step::Add));
     server.run(&[0, 1, 2].map(Step::Finish));
     assert_eq!(server.volume.operation_count() - before, 2);
     assert_eq!(server.writers.each_ref().map(|writer| writer.promised), [4; 3]);
@@ -331,7 +357,9 @@ fn a_journal_that_cannot_be_written_has_logs_sync_themselves_until_it_is_settled
 #[test]
 fn a_large_sync_and_a_full_journal_take_no_entry() {
     let volume = Arc::new(FaultyVolume::new(1));
-    let journal = Journal::open(volume, JournalOptions { entry_bytes_max: 150, settle_bytes: 150 }).unwrap();
+    let journal =
+        Journal::open(volume, JournalOptions { entry_bytes_max: 150, settle_bytes: 150, ..JournalOptions::default() })
+            .unwrap();
     let (mut log, _) = CommitLog::open(journal.directory("a"), options()).unwrap();
     let mut is_taken = |batch_count| {
         (0..batch_count).for_each(|_| crate::testing::append(&mut log, 1));
@@ -348,11 +376,11 @@ fn a_large_sync_and_a_full_journal_take_no_entry() {
 #[test]
 fn a_journal_of_a_newer_version_is_refused_and_stays() {
     let server = server_with_one_round();
-    let name = stored::name(stored::numbers(&*server.volume.directory(JOURNAL_DIRECTORY)).unwrap()[0]);
+    let name = stored::name(stored::list(&*server.volume.directory(JOURNAL_DIRECTORY)).unwrap().in_use[0]);
     // Version 3, and the checksum that belongs to it.
     [3, 4].into_iter().for_each(|byte| server.volume.flip_bit(&path_of(JOURNAL_DIRECTORY, &name), byte, 1).unwrap());
     let refusal = Journal::open(Arc::new(server.volume.clone()), JournalOptions::default()).unwrap_err();
-    assert!(refusal.to_string().contains("it has format 3, and this version reads format 1"), "{refusal}");
+    assert!(refusal.to_string().contains("it has format 3, and this version reads up to format 2"), "{refusal}");
     assert_eq!(server.journal_files(), 1);
 }
 

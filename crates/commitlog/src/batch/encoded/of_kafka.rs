@@ -7,6 +7,7 @@ use liftbridge_types::{ProducerEpoch, is_traceparent};
 use super::{Content, EncodedBatch, Encoding, PLAIN_BYTES_MAX, SLACK_BYTES};
 use crate::batch::BatchRole;
 use crate::batch::header::{BatchHeader, HEADER_BYTES, ProducerStamp};
+use crate::buffers;
 use crate::kafka::{KafkaBatch, KafkaBatchError, KafkaHead, KafkaProducer, KafkaRecord, NO_TIME};
 
 /// The most records in a batch. With more, the batch could be too large in our own encoding.
@@ -94,7 +95,7 @@ impl EncodedBatch {
             None => KafkaHead { max_time, ..head },
         });
         let section = if head.record_count == 0 { &[][..] } else { stored.section() };
-        let mut bytes = Vec::with_capacity(HEADER_BYTES + section.len());
+        let mut bytes = buffers::with_capacity(HEADER_BYTES + section.len());
         bytes.resize(HEADER_BYTES, 0);
         bytes.extend_from_slice(section);
         let header = BatchHeader {

@@ -131,11 +131,11 @@ pub use liftbridge_metadata_raft::QueueOwner;
 pub use liftbridge_partition::{
     AckRefusal, Acked, BatchDelivery, BatchRefusal, ChangeKeys, CheckedBatch, Classified, Copies, DamagedTier,
     Delivery, Duplicate, ErrorClass, ErrorKind, EventTimes, GoOn, Isolation, KafkaRefusal, LeaseChange, MergeTerms,
-    MetadataUnavailable, NoMajority, PartitionLinks, PartitionMessage, PartitionRoute, PartitionStatus, ProducerLimits,
-    ProducersQuery, ProducersReport, Publish, PublishError, PublishOutcome, PublishReply, QueuedOutcome, ReadBatches,
-    ReadClient, ReadFailure, ReadOutcome, Refusals, RefusedMessage, ReplyQueue, ServerShortage, StartPosition,
-    StopPosition, StreamMetrics, StreamPolicy, SubscribeError, SubscriptionEnd, SwitchPhase, SyncRules, Writer,
-    record_bytes, record_copy, record_memory_bytes, topic_config,
+    MetadataUnavailable, NoMajority, PartitionLinks, PartitionMessage, PartitionRoute, PartitionStatus, PlannedRead,
+    ProducerLimits, ProducersQuery, ProducersReport, Publish, PublishError, PublishOutcome, PublishReply,
+    QueuedOutcome, ReadAhead, ReadBatches, ReadClient, ReadFailure, ReadOutcome, Refusals, RefusedMessage, ReplyQueue,
+    ServerShortage, StartPosition, StopPosition, StreamMetrics, StreamPolicy, SubscribeError, SubscriptionEnd,
+    SwitchPhase, SyncRules, Writer, hand_over_together, record_bytes, record_copy, record_memory_bytes, topic_config,
 };
 pub use link_service::{DegradedLink, FailoverReadiness, FirstStream, LinkService, MirroredStream};
 pub use links::{

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::{BufMut as _, Bytes};
+use liftbridge_commitlog::buffers;
 use liftbridge_kafka_codec::read_length;
 use liftbridge_pool::{Claim, ReadDeadline, TooSlow};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
@@ -55,19 +56,23 @@ impl Requests {
         time: Duration,
     ) -> Result<Option<Bytes>, Closing> {
         let mut frame = Vec::new();
+        // A reused buffer may be a little larger than what the client is charged for.
+        let mut capacity = 0;
         let mut read_deadline = ReadDeadline::new(time);
         while let missing @ 1.. = length - frame.len() {
-            if frame.len() == frame.capacity() {
+            if frame.len() == capacity {
                 let shown = frame.len().max(self.largest_bytes.min(REMEMBERED_BYTES_MAX));
-                let capacity = length.min(FIRST_BYTES.max(GROWTH * shown));
+                capacity = length.min(FIRST_BYTES.max(GROWTH * shown));
                 if !claim.try_resize(capacity) {
                     wait_for_room(claim, capacity, time).await?;
                     // The wait was not the client's fault.
                     read_deadline = ReadDeadline::new(time);
                 }
-                frame.reserve_exact(capacity - frame.len());
+                let arrived = buffers::into_bytes(std::mem::replace(&mut frame, buffers::with_capacity(capacity)));
+                frame.extend_from_slice(&arrived);
             }
-            let read = timeout_at(read_deadline.deadline(), source.read_buf(&mut (&mut frame).limit(missing))).await;
+            let room = capacity - frame.len();
+            let read = timeout_at(read_deadline.deadline(), source.read_buf(&mut (&mut frame).limit(room))).await;
             let Ok(count @ 1..) = read.map_err(|_| Closing::new("slow", TooSlow::of(claim.owner())))? else {
                 return Ok(None);
             };
@@ -79,7 +84,7 @@ impl Requests {
         if !claim.try_resize(room_to_decode(&frame)) {
             wait_for_room(claim, room_to_decode(&frame), time).await?;
         }
-        Ok(Some(frame.into()))
+        Ok(Some(buffers::into_bytes(frame)))
     }
 }
 

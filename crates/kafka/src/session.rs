@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use futures_util::future::OptionFuture;
 use liftbridge_auth::{AccessMode, Action, Authorized, Limit, Resource};
-use liftbridge_broker::{AgreedStream, Broker};
+use liftbridge_broker::{AgreedStream, Broker, ReadAhead};
 use liftbridge_gate::{Caller, Delay, GateSession, Meter, Need, Pass};
 use liftbridge_kafka_codec::{ErrorCode, Uuid};
 use parking_lot::Mutex;
@@ -67,6 +67,7 @@ pub(crate) struct Client {
     pub(crate) latest_moves: Mutex<LatestMoves>,
     pub(crate) fetch_session: FetchSession,
     pub(crate) fetches_ahead: FetchesAhead,
+    pub(crate) read_ahead: ReadAhead,
     /// Whether the last heartbeat of a share group was refused to make the client send its topics again.
     pub(crate) was_asked_for_topics: AtomicBool,
     /// When a fetch was last answered with a follower to read from.
@@ -178,6 +179,7 @@ impl Session {
             latest_moves: Mutex::default(),
             sent_away_at: None,
             fetches_ahead: FetchesAhead::new(&self.context.broker),
+            read_ahead: ReadAhead::default(),
             was_asked_for_topics: AtomicBool::new(false),
             fixed_epoch: self.fixed_epoch,
             fetch_session: FetchSession::new(&self.context.fetch_sessions),

@@ -9,7 +9,7 @@ use liftbridge_auth::AccessState;
 
 use crate::apply::activity_of_consumer;
 use crate::cluster_event::ClusterEvent;
-use crate::command::{Command, SUBJECT_SETTINGS_LEVEL};
+use crate::command::Command;
 use crate::digest::Digest;
 use crate::log_index::LogIndex;
 use crate::rejection::Rejection;
@@ -25,13 +25,16 @@ use crate::state::{ActivityBacklog, ArchiveState, Brokers, Groups, Links, Nodes,
 /// Level 11 adds transactions. Level 12 adds Kafka's groups of the type `consumer`. Level 13 adds queues.
 /// Level 14 adds schemas. Level 15 adds links to other clusters.
 /// Level 16 records lost messages and unclean elections, marks internal streams, and gives queues their owners.
-pub const FEATURE_LEVEL: u32 = SUBJECT_SETTINGS_LEVEL;
+pub const FEATURE_LEVEL: u32 = JOURNAL_RING_LEVEL;
 
 /// The feature level that a cluster of several servers needs. Every release supports it.
 pub const CLUSTER_LEVEL: u32 = 2;
 
 /// The feature level from which a server may keep messages in its journal.
 pub const JOURNAL_LEVEL: u32 = 4;
+
+/// The feature level from which a server's journal is a ring, whose files have format 2.
+pub const JOURNAL_RING_LEVEL: u32 = 20;
 
 /// The committed metadata up to one index of the metadata log.
 ///

@@ -74,12 +74,7 @@ impl PartitionContext {
 
     /// The directory with its files.
     pub(crate) fn storage(&self) -> Arc<dyn Storage> {
-        self.server.syncers.journal().directory(&self.directory)
-    }
-
-    /// Its log has closed its files.
-    pub(crate) fn on_closed(&self) {
-        self.server.syncers.on_closed(&self.directory);
+        self.server.settler.journal().directory(&self.directory)
     }
 
     /// The key of its log among the logs known to this server.

@@ -1,6 +1,7 @@
 //! The threads and the timer that run the partitions of a server. The broker has the list of partitions, and
 //! `server_resources` has what they share.
 
+use std::any::Any;
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -20,19 +21,26 @@ use crate::host_config::HostConfig;
 use crate::housekeeping::{CompactionPass, ScrubPass};
 use crate::metrics::{Metrics, as_gauge};
 use crate::partition::Partition;
+use crate::platform::descriptor_limit;
 use crate::producers::{AgreedProducers, ProducerMemoryUse};
 use crate::replica::{LeaseChange, MetadataRequest};
 use crate::server_resources::ServerResources;
 use crate::threads::has_threads;
-use crate::turn::{Upkeep, Workers};
-use crate::write::{Admission, StreamPolicy, Syncers};
+use crate::turn::{ActivePartitions, JournalCommit, LogJob, Upkeep, Workers};
+use crate::write::{Admission, Settler, StreamPolicy, SyncJob};
+
+/// The journal's ring takes at most the size of the disk, divided by this.
+const RING_DISK_DIVISOR: u64 = 20;
 
 /// Runs the partitions of a server.
 #[derive(Debug)]
 pub struct PartitionHost {
     /// What the partitions share.
     pub(crate) server: Arc<ServerResources>,
-    pub(crate) workers: Workers<Partition>,
+    pub(crate) workers: Arc<Workers<dyn LogJob>>,
+    pub(crate) journal_commit: Arc<JournalCommit>,
+    pub(crate) syncers: Workers<SyncJob>,
+    pub(crate) active: Arc<ActivePartitions>,
     pub(crate) compactors: Workers<CompactionPass>,
     pub(crate) scrubbers: Workers<ScrubPass>,
     /// Most bytes per second that a scrub reads, if damage was the reason for it.
@@ -55,8 +63,9 @@ pub struct SharedFiles {
 
 /// The threads that do the work of partitions.
 struct Pools {
-    syncers: Syncers,
-    workers: Workers<Partition>,
+    settler: Settler,
+    syncers: Workers<SyncJob>,
+    workers: Workers<dyn LogJob>,
     compactors: Workers<CompactionPass>,
     scrubbers: Workers<ScrubPass>,
 }
@@ -85,7 +94,8 @@ impl PartitionHost {
         // The connections need the other half.
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let pools = Pools {
-            syncers: Syncers::new(config.syncs, files.journal, Arc::clone(&clock), Some(config.log_workers)),
+            settler: Settler::new(files.journal, Arc::clone(&clock), Workers::named("settler", 1)),
+            syncers: Workers::named("syncer", config.log_workers),
             workers: Workers::new(config.log_workers, cores / 2),
             compactors: Workers::named("compactor", config.compactors),
             scrubbers: Workers::named("scrubber", 1),
@@ -97,7 +107,8 @@ impl PartitionHost {
     /// Creates a host without threads of its own: [`PartitionHost::work`] does everything on the calling thread.
     fn without_threads(config: &HostConfig, files: SharedFiles, clock: Arc<dyn Clock>) -> Arc<Self> {
         let pools = Pools {
-            syncers: Syncers::new(config.syncs, files.journal, Arc::clone(&clock), None),
+            settler: Settler::new(files.journal, Arc::clone(&clock), Workers::without_threads()),
+            syncers: Workers::without_threads(),
             workers: Workers::without_threads(),
             compactors: Workers::without_threads(),
             scrubbers: Workers::without_threads(),
@@ -110,14 +121,18 @@ impl PartitionHost {
         config: &HostConfig,
         known_logs: Arc<KnownLogs>,
         clock: Arc<dyn Clock>,
-        Pools { syncers, workers, compactors, scrubbers }: Pools,
+        Pools { settler, syncers, workers, compactors, scrubbers }: Pools,
         scrub_rate: u64,
     ) -> Arc<Self> {
         let (sender, requests) = mpsc::unbounded_channel();
         Arc::new(Self {
             upkeep: Arc::new(Upkeep::new(Arc::clone(&clock))),
-            server: ServerResources::new(config, known_logs, syncers, clock, sender),
-            workers,
+            server: ServerResources::new(config, known_logs, settler, clock, sender),
+            workers: Arc::new(workers),
+            journal_commit: Arc::default(),
+            syncers,
+            // The connections may take the other half.
+            active: ActivePartitions::new(config.park_after, descriptor_limit() / 2),
             compactors,
             scrubbers,
             scrub_rate,
@@ -130,7 +145,13 @@ impl PartitionHost {
     /// Lets partitions share syncs through the journal. Call this only when no release that lacks the journal can open
     /// this data directory any more: after a crash it would lose acknowledged messages.
     pub fn allow_journal(&self) {
-        self.server.syncers.allow_journal();
+        self.server.settler.allow_journal();
+    }
+
+    /// Lets the journal reuse its files. The same holds as for [`Self::allow_journal`], because they get a new format.
+    pub fn allow_journal_ring(&self) {
+        let of_disk = self.server.volume.size_bytes().map_or(u64::MAX, |bytes| bytes / RING_DISK_DIVISOR);
+        self.server.settler.journal().use_ring(self.server.sync_rules.ring_bytes_max.min(of_disk));
     }
 
     /// The most bytes a second that a search for damage reads.
@@ -156,7 +177,9 @@ impl PartitionHost {
     /// Names the directories of all partitions that this server keeps. After a crash, the journal may have entries of
     /// logs that are gone. Those of other directories belong to partitions that were deleted or moved, and are dropped.
     pub fn keep_journal_entries_of(&self, is_kept_here: impl Fn(&str) -> bool) {
-        self.server.syncers.give_up_missing(is_kept_here);
+        if self.server.settler.journal().give_up_missing(is_kept_here) {
+            self.server.settler.erase_soon();
+        }
     }
 
     /// The limit on the bytes that wait to be stored. Acquire a permit from it before you publish.
@@ -250,9 +273,12 @@ impl PartitionHost {
     /// threads. Returns the partitions that had a turn.
     pub fn work(&self) -> Vec<Arc<Partition>> {
         self.upkeep.run_due();
-        let worked = self.workers.run_queued();
+        let as_partition = |job: Arc<dyn LogJob>| Arc::<dyn Any + Send + Sync>::downcast(job).ok();
+        let worked = self.workers.run_queued().into_iter().filter_map(as_partition).collect();
         // The partitions take the results at the next call. With threads, too, much may happen in between.
-        self.server.syncers.run_queued();
+        self.server.settler.run_queued();
+        self.syncers.run_queued();
+        self.journal_commit.commit_round();
         self.compactors.run_queued();
         self.scrubbers.run_queued();
         worked
@@ -270,10 +296,12 @@ impl PartitionHost {
         self.is_stopping.store(true, Ordering::SeqCst);
         self.compactors.stop(false);
         self.scrubbers.stop(false);
-        self.server.syncers.stop();
+        self.syncers.stop(false);
+        self.server.settler.stop();
         self.workers.stop(finish);
+        self.journal_commit.stop();
         if finish {
-            self.server.syncers.settle_journal();
+            self.server.settler.erase_now();
         }
     }
 

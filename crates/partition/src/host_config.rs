@@ -90,20 +90,19 @@ impl HostConfig {
     }
 }
 
-/// When a log is not synced in its partition's turn.
+/// Which syncs go through the journal, and how large that grows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SyncRules {
-    /// From this many bytes on, a sync runs beside the turns.
-    pub beside_bytes_min: u64,
-    /// The journal is used when this many other partitions wait for a sync or for a turn.
-    pub journal_waiting_min: usize,
-    /// The sizes of the journal.
+    /// The sizes of the journal. A sync that is too large for an entry runs beside the turns.
     pub journal: JournalOptions,
+    /// The most bytes of entries in the journal's ring. A small disk gets a smaller ring.
+    pub ring_bytes_max: u64,
 }
 
 impl Default for SyncRules {
     fn default() -> Self {
-        let journal = JournalOptions::default();
-        Self { beside_bytes_min: journal.entry_bytes_max, journal_waiting_min: 8, journal }
+        let mut journal = JournalOptions::default();
+        journal.entry_bytes_max = 256 * 1024;
+        Self { journal, ring_bytes_max: 1024 * 1024 * 1024 }
     }
 }

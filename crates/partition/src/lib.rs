@@ -104,8 +104,8 @@ pub use partition::Partition;
 pub use partition_spec::PartitionSpec;
 pub use producers::{AgreedProducers, ProducerLimits, ProducerMemoryUse, ProducersQuery, ProducersReport};
 pub use read::{
-    ReadBatches, ReadContent, ReadFailure, ReadOutcome, Subscription, WaitingRead, record_bytes, record_copy,
-    record_memory_bytes,
+    PlannedRead, ReadAhead, ReadBatches, ReadContent, ReadFailure, ReadOutcome, Subscription, WaitingRead,
+    record_bytes, record_copy, record_memory_bytes,
 };
 pub use replica::{LeaseChange, MetadataChange, MetadataRequest};
 pub use requests::{
@@ -116,7 +116,7 @@ pub use state::{PartitionStatus, PublishedState, RunState, StateSnapshot};
 pub use threads::{forbid_threads, has_threads, settle_side_by_side, spawn_blocking};
 pub use traffic::{NodeTraffic, PartitionTraffic, StreamMetrics, TrafficCounts};
 pub use transactions::{JoinTicket, Joins, Marker, Outcome, Producer, Serial};
-pub use turn::PeerEvent;
+pub use turn::{PeerEvent, hand_over_together};
 pub use write::{
     Admission, AdmissionPermit, BatchOrder, BatchRefusal, CheckedBatch, DelayRules, IfBadDelay, KafkaRefusal,
     MergeTerms, PublishBatch, PublishOutcome, PublishReply, QueuedOutcome, Refusals, RefusedMessage, ReplyQueue,

@@ -16,7 +16,7 @@ use parking_lot::{Condvar, Mutex, RwLock};
 use crate::context::PartitionContext;
 use crate::host::PartitionHost;
 use crate::state::Core;
-use crate::turn::{Activity, Duty, Event, Lingering, Mailbox, OnDuty, Wake};
+use crate::turn::{Activity, Duty, Event, Lingering, Mailbox, OnDuty, Wake, queue_turn};
 use crate::write::StreamPolicy;
 
 /// One partition on this server. What the broker can ask of it is in `handle`. A `Turn` does its work.
@@ -50,12 +50,21 @@ impl Partition {
         self.post_events([event]);
     }
 
+    /// Like [`Self::post`], for a job of the log workers. Its own thread can take the turn, so no other is woken.
+    pub(crate) fn post_from_job(self: &Arc<Self>, event: Event) {
+        let wake = self.mailbox.lock().push(event, self.lingering());
+        if wake == Wake::Queue { self.host.workers.queue_from_job(Arc::clone(self) as _) } else { self.wake(wake) }
+    }
+
+    fn lingering(&self) -> Lingering {
+        let limits = &self.context.server.limits;
+        Lingering { enabled: !limits.batch_time_max.is_zero(), messages_max: limits.batch_messages_max }
+    }
+
     /// Adds events to the mailbox. Returns whether publishes are held until the partition is resumed. Only publishes
     /// are ever held.
     pub(crate) fn post_events(self: &Arc<Self>, events: impl IntoIterator<Item = Event>) -> bool {
-        let limits = &self.context.server.limits;
-        let lingering =
-            Lingering { enabled: !limits.batch_time_max.is_zero(), messages_max: limits.batch_messages_max };
+        let lingering = self.lingering();
         let mut mailbox = self.mailbox.lock();
         let Some(wake) = events.into_iter().map(|event| mailbox.push(event, lingering)).max() else {
             return false;
@@ -73,7 +82,7 @@ impl Partition {
             Wake::Gathered => {
                 self.more_came.notify_one();
             }
-            Wake::Queue => self.host.workers.queue(Arc::clone(self)),
+            Wake::Queue => queue_turn(&self.host.workers, Arc::clone(self) as _),
             Wake::Linger => self.remind(self.context.server.limits.batch_time_max, Duty::Append),
         }
     }
@@ -97,10 +106,11 @@ impl Partition {
         }
     }
 
-    /// How long it is until the partition may be parked; `None` = it may be parked now.
+    /// When to look again whether the partition may be parked; `None` = it may be parked now.
     pub(crate) fn park_wait(&self) -> Option<Duration> {
         let idle = self.activity.idle_time(self.context.server.clock.elapsed());
-        self.context.server.limits.park_after.checked_sub(idle).filter(|wait| !wait.is_zero())
+        let wait = self.host.active.idle_time_max().saturating_sub(idle);
+        Some(wait.min(self.context.server.limits.park_after)).filter(|wait| !wait.is_zero())
     }
 }
 

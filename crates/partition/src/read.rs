@@ -5,6 +5,7 @@ mod both_tiers;
 mod delivery;
 mod empty_end;
 mod position;
+mod read_ahead;
 mod read_budget;
 mod reader;
 mod subscribing;
@@ -16,6 +17,7 @@ pub use batch_reads::{ReadBatches, ReadContent, ReadOutcome, WaitingRead};
 #[cfg(test)]
 pub(crate) use delivery::READ_BYTES_MODEST;
 pub use delivery::{record_bytes, record_copy, record_memory_bytes};
+pub use read_ahead::{PlannedRead, ReadAhead};
 pub(crate) use read_budget::ReadBudget;
 pub use reader::ReadFailure;
 pub use subscription::Subscription;

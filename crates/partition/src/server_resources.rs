@@ -14,14 +14,14 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use crate::archive_reads::ArchiveReads;
 use crate::clock::Clock;
 use crate::files::{FileShortages, KnownLogs, UnsyncedStreams};
-use crate::host_config::HostConfig;
+use crate::host_config::{HostConfig, SyncRules};
 use crate::housekeeping::{ClockWarning, CompactionBudget};
 use crate::links::PartitionLinks;
 use crate::metrics::Metrics;
 use crate::producers::{AgreedProducers, ProducerMemory};
 use crate::read::{ReadBudget, TailBudget};
 use crate::replica::{Lease, MetadataRequest};
-use crate::write::{Admission, Syncers};
+use crate::write::{Admission, Settler};
 
 /// Most reads of segment files at once. More would only queue in the kernel, each with a thread and a buffer.
 pub(crate) const CONCURRENT_READS_MAX: usize = 16;
@@ -75,7 +75,8 @@ impl Limits {
 pub(crate) struct ServerResources {
     pub(crate) volume: Arc<dyn Volume>,
     pub(crate) known_logs: Arc<KnownLogs>,
-    pub(crate) syncers: Syncers,
+    pub(crate) settler: Settler,
+    pub(crate) sync_rules: SyncRules,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) clock_warning: ClockWarning,
     /// Notes on the volume that this server writes logs without syncing them before each acknowledgement.
@@ -109,7 +110,7 @@ impl ServerResources {
     pub(crate) fn new(
         config: &HostConfig,
         known_logs: Arc<KnownLogs>,
-        syncers: Syncers,
+        settler: Settler,
         clock: Arc<dyn Clock>,
         requests: mpsc::UnboundedSender<MetadataRequest>,
     ) -> Arc<Self> {
@@ -117,7 +118,8 @@ impl ServerResources {
         Arc::new(Self {
             volume: Arc::clone(&config.volume),
             known_logs,
-            syncers,
+            settler,
+            sync_rules: config.syncs,
             clock,
             clock_warning: ClockWarning::default(),
             unsynced_streams: UnsyncedStreams::new(Arc::clone(&config.volume), config.boot_id.clone()),

@@ -17,7 +17,7 @@ mod status;
 pub(crate) use failure::{LogFailed, Until};
 pub(crate) use log_producers::LogProducers;
 pub(crate) use metadata::{PartitionMetadata, joined};
-pub(crate) use open_log::{OpenLog, refusal_for, stable_end};
+pub(crate) use open_log::{OpenLog, SyncUnderWay, refusal_for, stable_end};
 pub(crate) use partition_core::{Core, Schedule, State};
 pub use published_state::{PublishedState, StateSnapshot};
 pub use status::{PartitionStatus, RunState};

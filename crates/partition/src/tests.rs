@@ -5,6 +5,7 @@ mod explain;
 mod lifecycle;
 mod producers;
 mod publishing;
+mod read_ahead;
 mod reading;
 mod replicas;
 mod scrubbing;

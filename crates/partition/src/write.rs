@@ -1,7 +1,7 @@
 //! From a publisher's message to the log, and from the log to the publisher's answer.
 //!
-//! Begin with `perform`: it appends and answers. A `proposal` is what it takes from the mailbox, and `syncers` decides
-//! how the log is synced.
+//! Begin with `perform`: it appends and answers. A `proposal` is what it takes from the mailbox, and
+//! `turn::durability` decides how the log is synced.
 
 mod admission;
 mod batch_wait;
@@ -15,6 +15,7 @@ mod proposal;
 mod publish_batch;
 mod publish_reply;
 mod reply_queue;
+mod settler;
 mod spans;
 mod syncers;
 
@@ -31,5 +32,6 @@ pub(crate) use proposal::{Proposal, Terms};
 pub use publish_batch::{BatchOrder, PublishBatch};
 pub use publish_reply::{PublishOutcome, PublishReply, Refusals};
 pub use reply_queue::{QueuedOutcome, ReplyQueue};
+pub(crate) use settler::Settler;
 pub(crate) use spans::{BatchSpans, PartitionTracer};
-pub(crate) use syncers::{Started, Synced, Syncers};
+pub(crate) use syncers::{SyncJob, SyncOutcome, Synced};

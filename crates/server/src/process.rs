@@ -58,6 +58,9 @@ use reload::Live;
 use start_error::StartError;
 use stop::{FAST_GRACE, stop};
 
+/// The memory of large buffers that wait for the next request or read.
+const UNUSED_BUFFER_BYTES_MAX: usize = 32 * 1024 * 1024;
+
 /// The socket of `liftbridge-admin --local`, in the data directory.
 const LOCAL_SOCKET: &str = "admin.sock";
 /// The most threads for blocking calls, such as rendering the page with metrics. Partitions have their own threads.
@@ -77,6 +80,7 @@ pub(crate) fn run(
     let has_process = supervisor.gives_process();
     if has_process {
         privacy::hide_new_files(&config);
+        liftbridge_commitlog::buffers::keep_up_to(UNUSED_BUFFER_BYTES_MAX);
     }
     let process = Process::new(Log::start(&config.logging, has_process), listed, config.data_directory.clone());
     for warning in &config.warnings {

@@ -7,8 +7,8 @@ use futures_util::future::join_all;
 use liftbridge_auth::{Authorized, Owner};
 use liftbridge_commitlog::{TimeGoal, TimedOffset};
 use liftbridge_partition::{
-    Isolation, Partition, PartitionStatus, ProducersQuery, PublishError, ReadBatches, ReadClient, ReadContent,
-    ReadFailure, ReadOutcome, StartPosition, SubscribeError, WaitingRead,
+    Isolation, Partition, PartitionStatus, PlannedRead, ProducersQuery, PublishError, ReadAhead, ReadBatches,
+    ReadClient, ReadContent, ReadFailure, ReadOutcome, StartPosition, SubscribeError, WaitingRead,
 };
 use liftbridge_replication::ProducerSummary;
 use liftbridge_types::{BrokerId, LeaderEpoch, Offset, PartitionId, ProducerId, StreamId, Timestamp};
@@ -214,6 +214,16 @@ impl LedPartition {
             .read_batches(start, bytes_max, ReadClient::Connection(connection), self.owner.as_ref(), self.isolation)
             .await
             .map_err(|failure| if self.is_follower { SubscribeError::NotLeader.into() } else { failure })
+    }
+
+    /// See [`Partition::plan_read`].
+    pub fn plan_read(&self, start: Offset, bytes_max: usize) -> Option<PlannedRead> {
+        self.replica.plan_read(start, bytes_max, self.owner.as_ref(), self.isolation)
+    }
+
+    /// See [`ReadAhead::take`].
+    pub async fn take_read(&self, ahead: &ReadAhead, start: Offset) -> Option<ReadBatches> {
+        ahead.take(&self.replica, start, self.isolation).await
     }
 
     /// Reads for a link. See [`Partition::read_or_wait`].

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use liftbridge_metadata_raft::{FEATURE_LEVEL, JOURNAL_LEVEL};
+use liftbridge_metadata_raft::{FEATURE_LEVEL, JOURNAL_LEVEL, JOURNAL_RING_LEVEL};
+use liftbridge_partition::PartitionHost;
 use tokio::sync::oneshot;
 
 use crate::cluster::ClusterMember;
@@ -12,18 +13,23 @@ use crate::streams::LocalReplicas;
 /// Lets the partitions use the journal as soon as older releases refuse this data directory. They cannot read the
 /// journal, and would start without the messages in it.
 pub(super) fn allow_journal_when_safe(replicas: &Arc<LocalReplicas>) {
+    once_level_is_stored(replicas, JOURNAL_RING_LEVEL, PartitionHost::allow_journal_ring);
+    once_level_is_stored(replicas, JOURNAL_LEVEL, PartitionHost::allow_journal);
+}
+
+fn once_level_is_stored(replicas: &Arc<LocalReplicas>, level: u32, allow: fn(&PartitionHost)) {
     let (tell, mut stored) = oneshot::channel();
-    replicas.member.metadata.once_level_is_stored(JOURNAL_LEVEL, move || tell.send(()).unwrap_or_default());
+    replicas.member.metadata.once_level_is_stored(level, move || tell.send(()).unwrap_or_default());
     if stored.try_recv().is_ok() {
-        return replicas.host.allow_journal();
+        return allow(&replicas.host);
     }
     let replicas = Arc::downgrade(replicas);
     tokio::spawn(async move {
         if stored.await.is_ok()
             && let Some(replicas) = replicas.upgrade()
         {
-            replicas.host.allow_journal();
-            tracing::info!(level = JOURNAL_LEVEL, "upgrade is final: older releases refuse this data directory");
+            allow(&replicas.host);
+            tracing::info!(level, "upgrade is final: older releases refuse this data directory");
         }
     });
 }
@@ -36,7 +42,7 @@ pub(super) fn tell_of_held_level(member: &ClusterMember, config: &ClusterConfig)
             level,
             supported = FEATURE_LEVEL,
             "feature level is held, because `clustering.upgrade.finalize` is `manual`: the release before can be \
-             installed again, but no server uses the journal, so synced writes to many partitions are slower. To \
+             installed again, but newer features are off, and synced writes are slower. To \
              finalize the upgrade, run `liftbridge-admin cluster upgrade finalize`"
         );
     }

@@ -51,6 +51,8 @@ struct Reading {
     topic: usize,
     error: ErrorCode,
     next: Offset,
+    /// The most bytes that the client takes of it in one response.
+    bytes_max: usize,
     /// How many more bytes it may add. 0 = it is complete.
     room: usize,
     /// Only batches with records. The marker of a transaction has one.
@@ -170,12 +172,30 @@ async fn gather_within_quota(
             () = client.context.stopping.cancelled() => false,
         };
     if is_in_turn {
+        // The client's next fetch finds its bytes ready. In that fetch, partitions without records here come first.
+        let without_records = readings.iter().zip(leaders).filter(|(reading, _)| reading.batches.is_empty());
+        let with_records = readings.iter().zip(leaders).filter(|(reading, _)| !reading.batches.is_empty());
+        if gathered.bytes > 0 {
+            begin_reads(client, without_records.chain(with_records), gathered.bytes + gathered.room);
+        }
         return gathered;
     }
     for reading in readings {
         (reading.batches, reading.gap) = Default::default();
     }
     Gathered::default()
+}
+
+/// Reads about `bytes_max` bytes from the files of these partitions, in one job.
+fn begin_reads<'a>(
+    client: &Client,
+    partitions: impl Iterator<Item = (&'a Reading, &'a Option<LedPartition>)>,
+    bytes_max: usize,
+) {
+    let wanted = partitions.filter(|(reading, _)| reading.error == ErrorCode::NONE && reading.sent_to.is_none());
+    let reads = wanted
+        .filter_map(|(reading, led)| led.as_ref()?.plan_read(reading.next, reading.bytes_max.min(READ_BYTES_MAX)));
+    client.read_ahead.begin(reads, bytes_max);
 }
 
 /// Reads until there are `min_bytes`, a partition has an error or is elsewhere, nothing more fits, or the time is over.
@@ -190,6 +210,7 @@ async fn gather(
     let quota = client.caller.quota(Limit::Fetch).map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
     let room = size(request.max_bytes).min(quota.unwrap_or(usize::MAX)).clamp(1, RESPONSE_BYTES_MAX);
     let mut gathered = Gathered { room, quota, ..Gathered::default() };
+    begin_reads(client, readings.iter().zip(leaders), room);
     loop {
         // Made before the partitions are looked at, so that no commit in between is missed.
         let changes = Vec::from_iter(leaders.iter().flatten().map(|led| Box::pin(led.changed())));
@@ -275,6 +296,7 @@ impl Reading {
             topic,
             error: ErrorCode::of(led),
             next,
+            bytes_max: room,
             room,
             batches: Vec::new(),
             gap: None,
@@ -313,8 +335,11 @@ impl Reading {
         if self.next >= end {
             return Ok(());
         }
-        let mut read = match led.read(self.next, self.room.min(gathered.room).min(READ_BYTES_MAX), client.number).await
-        {
+        let read = match led.take_read(&client.read_ahead, self.next).await {
+            Some(read) => Ok(read),
+            None => led.read(self.next, self.room.min(gathered.room).min(READ_BYTES_MAX), client.number).await,
+        };
+        let mut read = match read {
             Err(ReadFailure::Closed(SubscribeError::Paused)) => return Ok(()),
             // The client gets the batches before the damage, and the error with its next request.
             Err(_) if !self.batches.is_empty() => Default::default(),

@@ -4,7 +4,9 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_broker::{BatchPublisher, CheckedBatch, KafkaRefusal, PublishError, PublishOutcome, Writer};
+use liftbridge_broker::{
+    BatchPublisher, CheckedBatch, KafkaRefusal, PublishError, PublishOutcome, Writer, hand_over_together,
+};
 use liftbridge_commitlog::kafka::{KafkaBatch, KafkaProducer, NO_TIME};
 use liftbridge_commitlog::{BatchRole, EncodedBatch, kafka_offset, kafka_time};
 use liftbridge_gate::Delay;
@@ -51,6 +53,10 @@ struct Submitted {
 }
 
 pub(super) async fn produce(client: &mut Client, request: Request, header: RequestHeader) -> Reply {
+    hand_over_together(pin!(hand_over_all(client, request, header))).await
+}
+
+async fn hand_over_all(client: &mut Client, request: Request, header: RequestHeader) -> Reply {
     let timeout = Duration::from_millis(request.timeout_ms.clamp(TIMEOUT_MS.0, TIMEOUT_MS.1).unsigned_abs().into());
     let wants_response = request.acks != 0;
     let mut topics = Vec::with_capacity(request.topic_data.len());
@@ -90,9 +96,10 @@ pub(super) async fn produce(client: &mut Client, request: Request, header: Reque
     let end = cost.end;
     let response = async move {
         let mut responses = Vec::with_capacity(topics.len());
-        for (name, topic_id, partitions) in topics {
+        // The last batch is usually the last to be stored. Waiting for it first, this task is woken only once.
+        for (name, topic_id, partitions) in topics.into_iter().rev() {
             let mut partition_responses = Vec::with_capacity(partitions.len());
-            for (index, handed) in partitions {
+            for (index, handed) in partitions.into_iter().rev() {
                 match acknowledged(handed, end).await {
                     Ok(response) => partition_responses.push(PartitionProduceResponse { index, ..response }),
                     Err(failure) if wants_response => partition_responses.push(refused(index, failure)),
@@ -102,8 +109,10 @@ pub(super) async fn produce(client: &mut Client, request: Request, header: Reque
                     }
                 }
             }
+            partition_responses.reverse();
             responses.push(TopicProduceResponse { name, topic_id, partition_responses });
         }
+        responses.reverse();
         Ok(wants_response.then(|| header.response::<Request>(&Response { responses, throttle_time_ms })))
     };
     Reply::Later(Box::pin(response), partition_count * size_of::<Result<Submitted, Failure>>())

@@ -153,7 +153,9 @@ impl<'a> LogMaintenance<'a> {
         let parked = open.log.park(role.high_watermark());
         open.tail.resize(open.log.tail_bytes());
         open.parked = parked.is_ok();
-        open.context.on_closed();
+        if open.has_journaled {
+            open.context.server.settler.on_parked(&open.context.directory);
+        }
         let rested = parked.and_then(|()| open.rest_producers(role.high_watermark()));
         self.tolerate_shortage(rested)
     }

@@ -27,7 +27,7 @@ pub struct ReadBatches {
     pub batches: Vec<Batch>,
     /// Whether there are none because they are on their way from the archive. See [`Partition::wait_for_block`].
     pub is_on_its_way: bool,
-    share: Option<ReadShare>,
+    pub(super) share: Option<ReadShare>,
 }
 
 impl ReadBatches {

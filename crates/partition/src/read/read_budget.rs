@@ -8,17 +8,25 @@ const PURPOSE: Purpose = Purpose { label: "read", refusal: "undelivered messages
 
 /// The limit, and what is left of it.
 #[derive(Debug)]
-pub(crate) struct ReadBudget(Pool);
+pub(crate) struct ReadBudget {
+    pool: Pool,
+    bytes_max: usize,
+}
 
 impl ReadBudget {
     /// A budget of `bytes_max`, all of it free.
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self(Pool::of_bytes(PURPOSE, bytes_max))
+        Self { pool: Pool::of_bytes(PURPOSE, bytes_max), bytes_max }
     }
 
     /// The right to hold `bytes`; `None` if there is not enough left for this owner.
     pub(crate) fn share(&self, owner: Option<&Owner>, bytes: usize) -> Option<ReadShare> {
-        self.0.try_take(owner, bytes).map(ReadShare)
+        self.pool.try_take(owner, bytes).map(ReadShare)
+    }
+
+    /// The same for a read that no client waits for yet. It leaves half of the budget to the others.
+    pub(crate) fn share_if_roomy(&self, owner: Option<&Owner>, bytes: usize) -> Option<ReadShare> {
+        self.share(owner, bytes).filter(|_| self.pool.used() <= self.bytes_max / 2)
     }
 }
 

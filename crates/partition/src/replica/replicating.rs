@@ -62,7 +62,7 @@ impl Turn<'_> {
             return self.become_offline(failed);
         }
         if self.core.state.replica().is_some_and(|replica| replica.following().is_some()) {
-            self.make_durable(0);
+            self.make_durable();
         }
         self.follow_append();
     }

@@ -51,7 +51,7 @@ impl PartitionHost {
             time_notes: Mutex::default(),
             more_came: Condvar::new(),
             core: Mutex::new(core),
-            activity: Activity::new(),
+            activity: Activity::new(Arc::clone(&self.active)),
         });
         // No other thread knows the partition yet, so this is its first turn.
         let mut core = partition.core.lock();

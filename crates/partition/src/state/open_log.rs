@@ -15,6 +15,14 @@ use crate::state::failure::LogFailed;
 use crate::state::log_producers::LogProducers;
 use crate::write::{BatchSpans, BatchWait, CommitTimes, PendingReplies};
 
+/// A sync that runs outside of the turns.
+#[derive(Debug)]
+pub(crate) struct SyncUnderWay {
+    pub(crate) sync: Arc<PendingSync>,
+    /// In the clock's elapsed time.
+    pub(crate) asked_at: Duration,
+}
+
 /// An open log and the state that belongs to it, whatever role this broker has.
 #[derive(Debug)]
 pub(crate) struct OpenLog {
@@ -31,7 +39,12 @@ pub(crate) struct OpenLog {
     pub(crate) commit_times: CommitTimes,
     pub(crate) spans: BatchSpans,
     /// The sync that runs outside of the turns, until its outcome is there.
-    pub(crate) sync_under_way: Option<Arc<PendingSync>>,
+    pub(crate) sync_under_way: Option<SyncUnderWay>,
+    /// Whether records came during the last sync, and the next one is yet to begin. If a checkpoint syncs them
+    /// meanwhile, the role must still be told.
+    pub(crate) is_sync_deferred: bool,
+    /// Whether the journal's files may have messages of this log, as entries or as old bytes.
+    pub(crate) has_journaled: bool,
     /// How long the last sync took.
     pub(crate) sync_time: Duration,
     /// Offsets that were durable and cannot be read any more. A follower fetches them from its leader.
@@ -72,6 +85,8 @@ impl OpenLog {
             commit_times: CommitTimes::default(),
             spans: BatchSpans::default(),
             sync_under_way: None,
+            is_sync_deferred: false,
+            has_journaled: false,
             sync_time: Duration::ZERO,
             damaged,
             failure: None,
@@ -87,7 +102,7 @@ impl OpenLog {
     pub(crate) fn sync(&mut self) -> Result<Offset, AppendError> {
         let server = &self.context.server;
         let before = server.clock.elapsed();
-        let synced = server.syncers.run_in_turn(|| self.log.sync());
+        let synced = self.log.sync();
         self.note_sync_time(server.clock.elapsed().saturating_sub(before));
         synced
     }
@@ -193,6 +208,7 @@ impl OpenLog {
     /// The next append is expected to run out of this.
     pub(crate) fn expect_shortage(&mut self, shortage: Shortage) {
         self.shortage.get_or_insert(shortage);
+        self.context.server.settler.erase_soon();
     }
 
     /// What appends run out of now, as far as this broker knows.
@@ -205,6 +221,8 @@ impl OpenLog {
         if self.shortage.replace(shortage) == Some(shortage) {
             return;
         }
+        // The journal holds both space and open files.
+        self.context.server.settler.erase_soon();
         let (reason, route) = (refusal_for(shortage), &self.context.route);
         tracing::error!(stream = %route.stream, partition = %route.partition, %reason,
             "publishes are refused until then");
@@ -213,7 +231,10 @@ impl OpenLog {
 
 impl Drop for OpenLog {
     fn drop(&mut self) {
-        self.context.on_closed();
+        // The log is deleted, or can be from now on without being opened again.
+        if self.has_journaled {
+            self.context.server.settler.erase_soon();
+        }
     }
 }
 

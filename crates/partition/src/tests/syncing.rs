@@ -9,13 +9,14 @@ use liftbridge_types::{AckPolicy, Offset};
 use crate::errors::PublishError;
 use crate::host_config::HostConfig;
 use crate::testing::{GatedVolume, Node, PartitionTesting};
+use crate::turn::{Duty, Event};
 
 fn always_beside(config: &mut HostConfig) {
-    config.syncs.beside_bytes_min = 0;
+    config.syncs.journal.entry_bytes_max = 0;
 }
 
-fn always_crowded(config: &mut HostConfig) {
-    config.syncs.journal_waiting_min = 0;
+fn always_journaled(config: &mut HostConfig) {
+    config.syncs.journal.entry_bytes_max = u64::MAX;
 }
 
 fn journal_files(volume: &dyn Volume) -> usize {
@@ -59,7 +60,7 @@ async fn a_stop_acknowledges_the_publishes_before_it_although_their_sync_has_not
 
 #[tokio::test]
 async fn a_sync_that_fails_outside_of_the_turn_acknowledges_nothing() {
-    for rules in [always_beside, always_crowded] {
+    for rules in [always_beside, always_journaled] {
         let volume = FaultyVolume::new(1);
         let node = Node::new(Arc::new(volume.clone()), rules);
         node.host.allow_journal();
@@ -76,7 +77,7 @@ async fn a_sync_that_fails_outside_of_the_turn_acknowledges_nothing() {
 async fn messages_that_only_the_journal_has_survive_a_power_cut() {
     for seed in 0..8 {
         let volume = FaultyVolume::new(seed);
-        let node = Node::new(Arc::new(volume.clone()), always_crowded);
+        let node = Node::new(Arc::new(volume.clone()), always_journaled);
         node.host.allow_journal();
         let partitions = [0, 1, 2].map(|number| node.open(number));
         for answer in partitions.each_ref().map(|partition| partition.post_publish("kept", AckPolicy::All, -1)) {
@@ -94,7 +95,7 @@ async fn messages_that_only_the_journal_has_survive_a_power_cut() {
 #[tokio::test]
 async fn the_journal_is_not_used_before_it_is_allowed_and_is_empty_after_a_clean_stop() {
     let volume = FaultyVolume::new(1);
-    let node = Node::new(Arc::new(volume.clone()), always_crowded);
+    let node = Node::new(Arc::new(volume.clone()), always_journaled);
     let partition = node.open(0);
     partition.publish_and_wait("own sync", AckPolicy::All).await.unwrap();
     assert_eq!(journal_files(&volume), 0);
@@ -109,17 +110,75 @@ async fn the_journal_is_not_used_before_it_is_allowed_and_is_empty_after_a_clean
 #[tokio::test]
 async fn the_journal_keeps_no_file_of_an_idle_partition_open() {
     let volume = GatedVolume::default();
-    let node = Node::new(Arc::new(volume.clone()), always_crowded);
+    let node = Node::new(Arc::new(volume.clone()), always_journaled);
     node.host.allow_journal();
     let partition = node.open(0);
     partition.publish_and_wait("shared sync", AckPolicy::All).await.unwrap();
     assert_eq!(volume.open_files(), 2);
     node.advance(Duration::from_secs(60));
-    let closed = async {
+    until("parking has the journal settled", || volume.open_files() == 0 && journal_files(&volume) == 0).await;
+}
+
+async fn until(what: &str, is_done: impl Fn() -> bool) {
+    let done = async {
         let mut looks = tokio::time::interval(Duration::from_millis(1));
-        while volume.open_files() > 0 || journal_files(&volume) > 0 {
+        while !is_done() {
             looks.tick().await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), closed).await.expect("parking has the journal settled");
+    tokio::time::timeout(Duration::from_secs(30), done).await.expect(what);
+}
+
+#[tokio::test]
+async fn the_messages_of_a_deleted_partition_leave_the_spare_files_of_the_ring() {
+    let volume = GatedVolume::default();
+    let node = Node::new(Arc::new(volume.clone()), |config| config.syncs.ring_bytes_max = 32 * 1024);
+    node.host.allow_journal();
+    node.host.allow_journal_ring();
+    let partition = node.open(0);
+    for _ in 0..4 {
+        partition.publish_and_wait("secret", AckPolicy::All).await.unwrap();
+    }
+    let files = || volume.directory(JOURNAL_DIRECTORY).list().unwrap();
+    until("the ring is settled", || files().iter().any(|file| file.name.contains("spare"))).await;
+    partition.delete().await;
+    until("the ring is erased", || files().is_empty()).await;
+}
+
+#[tokio::test]
+async fn the_partitions_of_one_request_share_one_round() {
+    let volume = GatedVolume::default();
+    let node = Node::new(Arc::new(volume.clone()), |config| config.log_workers = 1);
+    node.host.allow_journal();
+    node.host.allow_journal_ring();
+    let partitions = [0, 1, 2, 3].map(|number| node.open(number));
+    let request = async { partitions.each_ref().map(|partition| partition.post_publish("one", AckPolicy::All, -1)) };
+    for answer in crate::hand_over_together(std::pin::pin!(request)).await {
+        answer.await.unwrap().unwrap();
+    }
+    assert_eq!(volume.directory(JOURNAL_DIRECTORY).list().unwrap()[0].bytes, 2 * 4096, "a header and one round");
+}
+
+#[tokio::test]
+async fn a_message_is_acknowledged_if_a_checkpoint_syncs_it_between_two_rounds() {
+    let volume = GatedVolume::default();
+    let node = Node::new(Arc::new(volume.clone()), always_beside);
+    let partition = node.open(0);
+    partition.publish_and_wait("first", AckPolicy::All).await.unwrap();
+    volume.close_gate();
+    let _held = partition.post_publish("held", AckPolicy::All, -1);
+    volume.wait_for_sync();
+    let behind = partition.post_publish("behind", AckPolicy::All, -1);
+    until("both are appended", || partition.mailbox.lock().is_idle()).await;
+    {
+        // One turn gets the end of the sync and a cleaning, which writes a checkpoint.
+        let mut core = partition.core.lock();
+        core.schedule.clean_due = None;
+        volume.open_gate();
+        while partition.mailbox.lock().is_idle() {
+            std::thread::yield_now();
+        }
+        partition.post(Event::Duty(Duty::Clean));
+    }
+    tokio::time::timeout(Duration::from_secs(30), behind).await.unwrap().unwrap().unwrap();
 }

@@ -1,11 +1,43 @@
 //! When a partition was last used, and whether a reminder to park it is scheduled.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
+
+/// Parking takes several syncs. With this much idle time for each partition in use, a steady load makes a server park
+/// at most 100 a second.
+const IDLE_TIME_PER_PARTITION: Duration = Duration::from_millis(10);
+
+/// Counts the partitions of a server that are not parked.
+#[derive(Debug)]
+pub(crate) struct ActivePartitions {
+    count: AtomicU32,
+    park_after: Duration,
+    /// How many files the logs may keep open.
+    files_max: u64,
+}
+
+impl ActivePartitions {
+    pub(crate) fn new(park_after: Duration, files_max: u64) -> Arc<Self> {
+        Arc::new(Self { count: AtomicU32::new(0), park_after, files_max })
+    }
+
+    /// The time without use after which a partition is parked. With a fixed time, a small load that is spread over
+    /// many partitions would park one for each record.
+    pub(crate) fn idle_time_max(&self) -> Duration {
+        let count = self.count.load(Ordering::Relaxed);
+        if u64::from(count) > self.files_max {
+            self.park_after
+        } else {
+            self.park_after.max(IDLE_TIME_PER_PARTITION * count)
+        }
+    }
+}
 
 /// When a partition was last used, and whether a reminder to park it is scheduled.
 #[derive(Debug)]
 pub(crate) struct Activity {
+    all: Arc<ActivePartitions>,
     /// In milliseconds of the clock's elapsed time.
     latest_ms: AtomicU64,
     park_scheduled: AtomicBool,
@@ -13,8 +45,8 @@ pub(crate) struct Activity {
 
 impl Activity {
     /// A partition that was not used yet.
-    pub(crate) fn new() -> Self {
-        Self { latest_ms: AtomicU64::new(0), park_scheduled: AtomicBool::new(false) }
+    pub(crate) fn new(all: Arc<ActivePartitions>) -> Self {
+        Self { all, latest_ms: AtomicU64::new(0), park_scheduled: AtomicBool::new(false) }
     }
 
     /// Notes that the partition is used now.
@@ -30,11 +62,39 @@ impl Activity {
 
     /// Returns whether the caller has to schedule the reminder. If so, it counts as scheduled.
     pub(crate) fn begin_wait(&self) -> bool {
-        !self.park_scheduled.swap(true, Ordering::SeqCst)
+        let is_new = !self.park_scheduled.swap(true, Ordering::SeqCst);
+        if is_new {
+            self.all.count.fetch_add(1, Ordering::Relaxed);
+        }
+        is_new
     }
 
     /// The reminder has come.
     pub(crate) fn end_wait(&self) {
-        self.park_scheduled.store(false, Ordering::SeqCst);
+        if self.park_scheduled.swap(false, Ordering::SeqCst) {
+            self.all.count.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+}
+
+impl Drop for Activity {
+    fn drop(&mut self) {
+        self.end_wait();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_partitions_in_use_stay_open_longer_while_there_are_files_for_them() {
+        let all = ActivePartitions::new(Duration::from_secs(10), 5000);
+        let seconds_with = |count| {
+            let used = Vec::from_iter((0..count).map(|_| Activity::new(Arc::clone(&all))));
+            assert!(used.iter().all(Activity::begin_wait));
+            all.idle_time_max().as_secs()
+        };
+        assert_eq!([1000, 5000, 5001, 1].map(seconds_with), [10, 50, 10, 10]);
     }
 }

@@ -1,71 +1,99 @@
 //! Makes appended records durable, and tells the replica's role how far they are.
 //!
-//! A sync may run outside of the turn, see `write::syncers`. Its outcome comes back as an event, and the partition goes
-//! on appending meanwhile. Each log has at most one such sync at a time. The next one covers all that came meanwhile.
+//! | how a log is synced | when | why |
+//! |---|---|---|
+//! | by the journal | few bytes | one sync serves all partitions |
+//! | by a syncer's thread | many bytes | writing them twice would cost more than a sync |
+//! | in the turn | the journal or a thread is not available | |
+//!
+//! The outcome of a sync outside of the turn comes back as an event, and the partition goes on appending meanwhile.
+//! Each log has at most one such sync at a time. The next one covers all that came meanwhile.
 
 use std::sync::Arc;
 
 use liftbridge_commitlog::AppendError;
 
 use crate::replica::Replica;
+use crate::state::SyncUnderWay;
 use crate::turn::event::Event;
-use crate::turn::task::Turn;
-use crate::write::{Started, Synced};
+use crate::turn::journal_commit::Member;
+use crate::turn::task::{NextSync, Turn};
+use crate::write::{SyncJob, SyncOutcome, Synced};
 
 impl Turn<'_> {
-    /// Begins to sync the appended records, if the sync policy asks for that. `waiting_count` publishes wait for it.
-    pub(crate) fn make_durable(&mut self, waiting_count: usize) {
+    pub(super) fn is_sync_deferred(&mut self) -> bool {
+        self.core.state.replica().is_some_and(|replica| replica.open.is_sync_deferred)
+    }
+
+    /// Begins to sync the appended records, if the sync policy asks for that.
+    pub(crate) fn make_durable(&mut self) {
         let partition = self.partition;
-        self.with_durable(|replica| {
-            let leads_alone = replica.leading().is_some_and(|leading| !leading.leader.is_replicated());
-            let open = &mut replica.open;
+        let host = &partition.host;
+        let server = &host.server;
+        self.with_durable(|Replica { open, .. }| {
+            open.is_sync_deferred = false;
             if open.sync_under_way.is_some() || !open.awaits_sync() {
                 return Ok(());
             }
             let Some(sync) = open.log.prepare_sync()?.map(Arc::new) else { return Ok(()) };
-            let (context, target) = (&partition.context, Arc::clone(partition));
-            let is_crowded = context.server.syncers.is_crowded(partition.host.workers.queued());
-            // Zeros make one sync faster, but give a busy disk more to write.
-            if !is_crowded {
-                open.log.preallocate()?;
+            let asked_at = server.clock.elapsed();
+            let is_large = sync.bytes() > server.sync_rules.journal.entry_bytes_max;
+            if !is_large
+                && server.settler.is_journal_usable(asked_at)
+                && let Some(journaled) = server.settler.journal().add(&partition.context.directory, &sync)
+            {
+                open.has_journaled = true;
+                host.journal_commit.join(Member {
+                    partition: Arc::clone(partition),
+                    sync: Arc::clone(&sync),
+                    journaled,
+                });
+            } else if is_large && host.syncers.can_run() {
+                let partition = Arc::clone(partition);
+                host.syncers
+                    .queue(SyncJob::new(Arc::clone(&sync), move |synced| partition.post(Event::Synced(synced))));
+            } else {
+                return host.workers.blocking(|| open.sync()).map(drop);
             }
-            let report = move |synced| target.post(Event::Synced(synced));
-            match context.server.syncers.start((&context.directory, &sync), is_crowded, report) {
-                Started::No => {
-                    partition.host.workers.blocking(|| open.sync())?;
-                    // With followers, publishers get their answers only when the followers have synced too, and send
-                    // again after that.
-                    let answered = if leads_alone { waiting_count } else { 0 };
-                    open.batch_wait.on_synced(answered, partition.mailbox.lock().len(), open.sync_time);
-                }
-                started @ (Started::Beside | Started::ByJournal) => {
-                    context.server.metrics.journaled_syncs.increment(u64::from(started == Started::ByJournal));
-                    open.sync_under_way = Some(sync);
-                }
-            }
+            open.sync_under_way = Some(SyncUnderWay { sync, asked_at });
             Ok(())
         });
     }
 
-    /// Takes the outcome of a sync that ran outside of the turn, and begins the next one.
-    pub(crate) fn on_synced(&mut self, Synced { sync, outcome, took }: Synced) {
+    /// Takes the outcome of a sync that ran outside of the turn.
+    pub(super) fn on_synced(&mut self, Synced { sync, outcome }: Synced) -> NextSync {
+        let partition = self.partition;
+        let Some(Replica { open, .. }) = self.core.state.replica() else { return NextSync::Now };
         // The log may have been closed and opened again since.
-        let is_awaited = |replica: &mut Replica| replica.open.sync_under_way.take_if(|own| Arc::ptr_eq(own, &sync));
-        if self.core.state.replica().and_then(is_awaited).is_none() {
-            return;
-        }
-        self.with_durable(|replica| {
-            replica.open.note_sync_time(took);
-            replica.open.log.finish_sync(&sync, outcome).map(drop)
+        let Some(own) = open.sync_under_way.take_if(|own| Arc::ptr_eq(&own.sync, &sync)) else { return NextSync::Now };
+        let took = self.context.server.clock.elapsed().saturating_sub(own.asked_at);
+        let pending_before = open.pending.len();
+        // Where other partitions keep the journal busy, or followers decide when to answer, a wait gains nothing.
+        let is_alone = matches!(outcome, SyncOutcome::Journaled { log_count: 1 }) && !partition.is_replicated();
+        self.with_durable(|Replica { open, .. }| {
+            let outcome = match outcome {
+                SyncOutcome::OfOwnFile(outcome) => outcome,
+                SyncOutcome::Journaled { .. } => Ok(()),
+                SyncOutcome::JournalFailed => return partition.host.workers.blocking(|| open.sync()).map(drop),
+            };
+            open.note_sync_time(took);
+            open.log.finish_sync(&sync, outcome)?;
+            open.is_sync_deferred = open.awaits_sync();
+            Ok(())
         });
-        self.make_durable(0);
         self.follow_append();
+
+        let Some(Replica { open, .. }) = self.core.state.replica().filter(|_| is_alone) else { return NextSync::Now };
+        open.batch_wait.on_synced(pending_before.saturating_sub(open.pending.len()), 0, took);
+        NextSync::AfterGathering
     }
 
     /// Syncs in the turn what a sync outside of it has not made durable yet. So the publishes before a command have
     /// their outcome from this replica when the command is carried out.
     pub(crate) fn catch_up_with_sync(&mut self) {
-        if self.core.state.replica().is_some_and(|replica| replica.open.sync_under_way.is_some()) {
+        if self.is_sync_deferred()
+            || self.core.state.replica().is_some_and(|replica| replica.open.sync_under_way.is_some())
+        {
             self.with_durable(
                 |replica| if replica.open.awaits_sync() { replica.open.sync().map(drop) } else { Ok(()) },
             );

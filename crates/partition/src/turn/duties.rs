@@ -49,7 +49,7 @@ impl Turn<'_> {
     fn maintain(&mut self, work: impl FnOnce(&mut LogMaintenance<'_>) -> Result<(), AppendError>) {
         let worked = self.maintenance().map_or(Ok(()), |mut log| work(&mut log));
         // The work may have removed files that the journal keeps open.
-        self.context.server.syncers.settle_if_due();
+        self.context.server.settler.run_if_due();
         if let Err(error) = worked {
             self.become_offline(error.to_string());
         }
@@ -108,7 +108,11 @@ impl Turn<'_> {
         if replica.open.log.log_end() < start {
             return false;
         }
+        let has_copies_in_journal = replica.open.has_journaled && replica.open.log.log_start() < start;
         self.maintain(|log| log.trim(start));
+        if has_copies_in_journal {
+            self.context.server.settler.erase_after_trim();
+        }
         true
     }
 

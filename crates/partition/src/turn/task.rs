@@ -13,6 +13,7 @@ use crate::errors::PublishError;
 use crate::partition::Partition;
 use crate::state::Core;
 use crate::turn::event::{Command, Event};
+use crate::turn::log_job::Scratch;
 use crate::turn::workers::{Abandoned, AfterTurn, Job};
 use crate::write::{Buffers, Cycle, Proposal};
 
@@ -23,11 +24,12 @@ const TURN_BATCHES_MAX: usize = 4;
 /// Bytes of messages one turn may take.
 const TURN_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// The buffers that a worker lends to the partition whose turn it is.
-#[derive(Debug, Default)]
-pub(crate) struct Scratch {
-    events: Vec<Event>,
-    buffers: Buffers,
+/// When to sync the records that came during the last sync.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum NextSync {
+    Now,
+    /// In the next turn, which waits for the publishers that were just answered. See `write::batch_wait`.
+    AfterGathering,
 }
 
 impl Job for Partition {
@@ -40,6 +42,7 @@ impl Job for Partition {
         turn.gather();
         self.mailbox.lock().take(&mut scratch.events, events_max, TURN_BYTES_MAX);
         let mut events = scratch.events.drain(..);
+        let mut next_sync = NextSync::Now;
         while let Some(event) = events.next() {
             match event {
                 Event::Publish(first) => turn.store(first, &mut events, &mut scratch.buffers),
@@ -49,13 +52,20 @@ impl Job for Partition {
                     let _ = done.send(());
                 }
                 Event::Peer(first) => turn.on_peer_events(first, &mut events, &mut scratch.buffers),
-                Event::Synced(synced) => turn.on_synced(synced),
+                Event::Synced(synced) => next_sync = turn.on_synced(synced),
                 Event::Duty(duty) => turn.on_duty(duty),
                 Event::Compacted(compaction, go_on) => turn.take_compacted(compaction, go_on),
             }
             if let Some(failure) = turn.core.state.replica().and_then(|replica| replica.open.failure.take()) {
                 turn.become_offline(failure);
             }
+        }
+        if turn.is_sync_deferred() {
+            match next_sync {
+                NextSync::Now => turn.make_durable(),
+                NextSync::AfterGathering => return AfterTurn::Again,
+            }
+            turn.follow_append();
         }
         if let Some(mut log) = turn.maintenance() {
             log.plan_note();
@@ -140,7 +150,7 @@ impl<'a> Turn<'a> {
             message_count += 1;
         }
         match cycle.finish() {
-            Ok(waiting_count) => self.make_durable(waiting_count),
+            Ok(()) => self.make_durable(),
             Err(failure) => return self.become_offline(failure),
         }
         if buffers.compress()

@@ -48,11 +48,11 @@ pub(crate) enum Abandoned {
 }
 
 /// A bounded pool of threads and the queue they serve. Threads are started when there is work for them.
-pub(crate) struct Workers<J: Job> {
+pub(crate) struct Workers<J: Job + ?Sized> {
     shared: Arc<Shared<J>>,
 }
 
-struct Shared<J> {
+struct Shared<J: ?Sized> {
     queue: Mutex<Queue<J>>,
     threads_max: usize,
     /// Up to this many threads are at work without a job having to wait.
@@ -61,7 +61,7 @@ struct Shared<J> {
     name: &'static str,
 }
 
-struct Queue<J> {
+struct Queue<J: ?Sized> {
     jobs: VecDeque<Arc<J>>,
     /// How many jobs have left the queue.
     taken: u64,
@@ -88,13 +88,13 @@ enum Phase {
     Stopped,
 }
 
-impl<J: Job> fmt::Debug for Workers<J> {
+impl<J: Job + ?Sized> fmt::Debug for Workers<J> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Workers").field("threads_max", &self.shared.threads_max).finish_non_exhaustive()
     }
 }
 
-impl<J: Job> Workers<J> {
+impl<J: Job + ?Sized> Workers<J> {
     /// Creates a pool of at most `threads_max` threads that append, of which `eager_max` are usually enough. None of
     /// them runs yet.
     pub(crate) fn new(threads_max: usize, eager_max: usize) -> Self {
@@ -146,11 +146,6 @@ impl<J: Job> Workers<J> {
         wait()
     }
 
-    /// How many jobs wait for their turn.
-    pub(crate) fn queued(&self) -> usize {
-        self.shared.queue.lock().jobs.len()
-    }
-
     /// Runs all queued turns on the calling thread, in their order, and also the turns that these lead to. A panic
     /// reaches the caller. Returns the job of each turn.
     pub(crate) fn run_queued(&self) -> Vec<Arc<J>> {
@@ -167,13 +162,23 @@ impl<J: Job> Workers<J> {
 
     /// Queues a turn of `job`. After [`Workers::stop`] it abandons the job instead.
     pub(crate) fn queue(&self, job: Arc<J>) {
+        self.queue_all([job]);
+    }
+
+    /// The same for several jobs. No thread begins with one before all are queued.
+    pub(crate) fn queue_all(&self, jobs: impl IntoIterator<Item = Arc<J>>) {
         let mut queue = self.shared.queue.lock();
         if queue.phase != Phase::Open {
             drop(queue);
-            return abandon(job, Abandoned::Stopped);
+            return jobs.into_iter().for_each(|job| abandon(job, Abandoned::Stopped));
         }
-        queue.jobs.push_back(job);
+        queue.jobs.extend(jobs);
         self.shared.call_thread(&mut queue);
+    }
+
+    /// Queues a turn without waking a thread. Only for a job of this pool, whose thread looks for work next.
+    pub(crate) fn queue_from_job(&self, job: Arc<J>) {
+        requeue(&self.shared, job);
     }
 
     /// Ends the threads and waits for them. With `finish` they first run everything that is queued. Without it,
@@ -199,7 +204,7 @@ impl<J: Job> Workers<J> {
     }
 }
 
-impl<J: Job> Shared<J> {
+impl<J: Job + ?Sized> Shared<J> {
     /// Wakes or starts a thread if the waiting jobs need one to take or watch them. That thread calls the next.
     fn call_thread(self: &Arc<Self>, queue: &mut Queue<J>) {
         if queue.jobs.is_empty() || queue.is_waking || (queue.is_watched && !self.has_room(queue)) {
@@ -269,9 +274,9 @@ impl<J: Job> Shared<J> {
 }
 
 /// Counts a thread as blocked until it is dropped, also by a panic.
-struct Blocked<'a, J>(&'a Shared<J>);
+struct Blocked<'a, J: ?Sized>(&'a Shared<J>);
 
-impl<'a, J: Job> Blocked<'a, J> {
+impl<'a, J: Job + ?Sized> Blocked<'a, J> {
     fn begin(shared: &'a Arc<Shared<J>>) -> Self {
         let mut queue = shared.queue.lock();
         queue.blocked += 1;
@@ -280,20 +285,20 @@ impl<'a, J: Job> Blocked<'a, J> {
     }
 }
 
-impl<J> Drop for Blocked<'_, J> {
+impl<J: ?Sized> Drop for Blocked<'_, J> {
     fn drop(&mut self) {
         self.0.queue.lock().blocked -= 1;
     }
 }
 
-impl<J: Job> Drop for Workers<J> {
+impl<J: Job + ?Sized> Drop for Workers<J> {
     fn drop(&mut self) {
         self.stop(false);
     }
 }
 
 /// What each thread runs.
-fn work<J: Job>(shared: &Arc<Shared<J>>) {
+fn work<J: Job + ?Sized>(shared: &Arc<Shared<J>>) {
     let (mut scratch, bell, mut is_at_work) = (J::Scratch::default(), Arc::new(Condvar::new()), false);
     while let Some(job) = shared.next_job(&bell, std::mem::replace(&mut is_at_work, true)) {
         let turn = catch_unwind(AssertUnwindSafe(|| Arc::clone(&job).run(&mut scratch)));
@@ -311,7 +316,7 @@ fn work<J: Job>(shared: &Arc<Shared<J>>) {
 
 /// Queues a job for another turn, behind the others. The calling thread looks for work next, so no other thread has
 /// to be woken.
-fn requeue<J: Job>(shared: &Shared<J>, job: Arc<J>) {
+fn requeue<J: Job + ?Sized>(shared: &Shared<J>, job: Arc<J>) {
     let mut queue = shared.queue.lock();
     if queue.phase == Phase::Stopped {
         drop(queue);
@@ -321,7 +326,7 @@ fn requeue<J: Job>(shared: &Shared<J>, job: Arc<J>) {
 }
 
 /// Abandons a job. If that panics, neither the thread nor the jobs after it are harmed.
-fn abandon<J: Job>(job: Arc<J>, cause: Abandoned) {
+fn abandon<J: Job + ?Sized>(job: Arc<J>, cause: Abandoned) {
     if catch_unwind(AssertUnwindSafe(|| job.abandon(cause))).is_err() {
         tracing::error!(?cause, "a partition panicked while it was being abandoned");
     }

@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 use liftbridge_commitlog::{AppendError, Appended, BATCH_BYTES_MAX, BatchBuilder, CommitLog, HEADER_BYTES, SyncPolicy};
 use liftbridge_replication::{Effect, Event, Proposal as LeaderProposal, Refusal, StoredBatch};
-use liftbridge_types::{AckPolicy, Compression, LeaderEpoch, Offset, StreamCompression, Timestamp};
+use liftbridge_types::{Compression, LeaderEpoch, Offset, StreamCompression, Timestamp};
 
 use crate::errors::PublishError;
 use crate::replica::{Leading, MetadataChange};
@@ -62,8 +62,6 @@ pub(crate) struct Cycle<'a> {
     replica: Leading<'a>,
     buffers: &'a mut Buffers,
     policy: StreamPolicy,
-    /// How many publishes wait for this cycle's sync.
-    waiting_count: usize,
     /// Payload bytes of the batch under construction.
     batch_payload_bytes: usize,
     /// The origin of the batch under construction.
@@ -82,16 +80,8 @@ impl<'a> Cycle<'a> {
         buffers.claims.clear();
         buffers.effects.clear();
         let began_at = replica.now();
-        let mut cycle = Self {
-            replica,
-            buffers,
-            policy,
-            waiting_count: 0,
-            batch_payload_bytes: 0,
-            origin: None,
-            began_at,
-            failure: None,
-        };
+        let mut cycle =
+            Self { replica, buffers, policy, batch_payload_bytes: 0, origin: None, began_at, failure: None };
         cycle.pass_time();
         cycle
     }
@@ -167,7 +157,6 @@ impl<'a> Cycle<'a> {
         let let_in = self.buffers.effects.contains(&Effect::AddToBatch { id });
         self.carry_out();
         if let_in {
-            self.waiting_count += usize::from(ack_policy == AckPolicy::All);
             self.batch_payload_bytes += payload_bytes;
             match &mut self.origin {
                 Some(first) => first.traces.extend(origin.traces),
@@ -203,17 +192,17 @@ impl<'a> Cycle<'a> {
         }
     }
 
-    /// Appends the last batch. Returns how many publishes wait for the log's sync.
+    /// Appends the last batch.
     ///
     /// # Errors
     /// When the log cannot be written any more. All waiting publishers have their answers by then.
-    pub(crate) fn finish(mut self) -> Result<usize, LogFailed> {
+    pub(crate) fn finish(mut self) -> Result<(), LogFailed> {
         self.append();
         if self.buffers.builder.bytes() > 2 * BATCH_BYTES_TARGET {
             // After one giant message, the worker must not keep that much memory for good.
             self.buffers.builder = BatchBuilder::new();
         }
-        self.replica.open.failure.take().map_or(Ok(self.waiting_count), Err)
+        self.replica.open.failure.take().map_or(Ok(()), Err)
     }
 
     /// Whether these records fit into the batch under construction. Into an empty batch they always do.

@@ -132,14 +132,13 @@ impl Settings {
         }
     }
 
-    /// Some worlds sync every log in its turn, some beside it, some through the journal, and most in all three ways.
+    /// Some worlds sync only their smaller batches through the journal. Its ring has a few files of a few rounds each.
     fn roll_syncs(dice: &mut Dice) -> SyncRules {
-        let mut syncs = SyncRules {
-            beside_bytes_min: [0, 300, 300, 600, u64::MAX][dice.index(5)],
-            journal_waiting_min: [0, 0, 0, 1, usize::MAX][dice.index(5)],
-            ..SyncRules::default()
-        };
-        syncs.journal.settle_bytes = 500 + dice.below(8000);
+        let mut syncs = SyncRules::default();
+        syncs.journal.entry_bytes_max = [150, 300, 300, 600, u64::MAX][dice.index(5)];
+        syncs.ring_bytes_max = [16, 48, 48, 64, 64][dice.index(5)] * 1024;
+        syncs.journal.settle_bytes = 500 + dice.below(16_000);
+        syncs.journal.log_sync_bytes = syncs.journal.settle_bytes / 4;
         syncs
     }
 

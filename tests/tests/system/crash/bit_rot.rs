@@ -27,6 +27,8 @@ async fn a_flipped_bit_is_reported_and_everything_else_is_served() {
     record.feed(&mut client, "rotten", 0, MESSAGES.unsigned_abs()).await;
     assert_eq!(record.offsets(0), (0..MESSAGES).collect::<Vec<_>>());
     server.kill().await;
+    // The journal would put the right bytes back.
+    fs::remove_dir_all(folder.join("journal")).unwrap();
 
     // The 60th published value is in the first half of the log, far from the tail that recovery may cut.
     let (log, place) = damage::partition_directories(&folder)

@@ -2,11 +2,12 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use liftbridge_tests::admin::admin;
 use liftbridge_tests::api::wire::publish_async_error::Code as Refusal;
 use liftbridge_tests::api::{Pipeline, connect, create, publish, read_committed};
-use liftbridge_tests::server::{Options, Server, TIMEOUT};
+use liftbridge_tests::server::{Options, Server, TIMEOUT, within};
 use tempfile::TempDir;
 use tonic::{Code, Request};
 
@@ -40,6 +41,14 @@ async fn a_full_disk_refuses_publishes_and_nothing_else() {
     };
     assert_ne!(refusal.code(), Refusal::BadRequest, "it is not the publisher's fault: {refusal:?}");
     assert!(refusal.message.contains("disk is full"), "{refusal:?}");
+    within("the journal gives its room back", async {
+        let mut looks = tokio::time::interval(Duration::from_millis(10));
+        while fs::read_dir(server.data.join("journal")).unwrap().count() > 0 {
+            looks.tick().await;
+        }
+    })
+    .await;
+    fill(&ballast);
     let mut unary = Request::new(publish("filling", 0, &value));
     unary.set_timeout(TIMEOUT);
     let status = client.publish(unary).await.expect_err("there is no space");

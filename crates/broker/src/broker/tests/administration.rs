@@ -157,6 +157,8 @@ async fn damage_that_a_reader_met_is_remembered_where_there_is_one_replica_over_
     let volume = FaultyVolume::new(1);
     let mut config = BrokerConfig::new(Arc::new(volume.clone()), BrokerId::new("a").unwrap());
     config.tail_bytes_max = 0;
+    // Only bytes that are on the medium can rot, so the log syncs its own file.
+    config.syncs.journal.entry_bytes_max = 0;
     let broker = Broker::start(config).await.unwrap();
     create(&broker, stream("orders")).await;
     for value in ["one", "two", "three"] {

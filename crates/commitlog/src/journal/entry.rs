@@ -83,9 +83,9 @@ pub(super) fn entries(content: &[u8]) -> impl Iterator<Item = Entry<'_>> {
     reads(content).filter_map(|read| if let Read::Whole(entry) = read { Some(entry) } else { None })
 }
 
-/// The format of the file, if a newer version of this software has written it.
+/// The version of the first entry that a newer version of this software has written.
 pub(super) fn newer_version(content: &[u8]) -> Option<u8> {
-    if let Some(Read::Newer(version)) = read(&mut Cursor::new(content)) { Some(version) } else { None }
+    reads(content).find_map(|read| if let Read::Newer(version) = read { Some(version) } else { None })
 }
 
 fn reads(content: &[u8]) -> impl Iterator<Item = Read<'_>> {
@@ -193,6 +193,8 @@ mod tests {
         content[3] = 3;
         content[4] ^= FORMAT_VERSION ^ 3;
         assert_eq!((newer_version(&content), entries(&content).count()), (Some(3), 0));
+        let older = stored(&Entry { path: PATH, position: 0, bytes: b"old" });
+        assert_eq!(newer_version(&[older, content].concat()), Some(3));
     }
 
     /// The fixture has a round of two entries, a round of one, and a round from the file's use before.

@@ -192,7 +192,8 @@ impl EncodedBatch {
             return Err(BatchError::Unsupported { feature: "transactions" });
         }
         let producer = batch.header().producer.filter(|_| batch.is_merged());
-        let (header, mut bytes) = (BatchHeader { producer, ..*batch.header() }, buffers::copy_of(batch.bytes()));
+        let header = BatchHeader { producer, ..*batch.header() };
+        let mut bytes = buffers::copy_of(batch.bytes());
         header.encode_into(&mut bytes, BatchRole::Plain);
         Ok(Self { copied_time: Some(header.append_time), ..Self::unchecked(header, bytes) })
     }
@@ -202,7 +203,8 @@ impl EncodedBatch {
     /// # Errors
     /// When the batch is encrypted, or part of a transaction.
     pub fn mirror_of(batch: &Batch) -> Result<Self, BatchError> {
-        let (header, bytes) = (*batch.header(), buffers::copy_of(batch.bytes()));
+        let header = *batch.header();
+        let bytes = buffers::copy_of(batch.bytes());
         if header.is_encrypted || batch.role() != BatchRole::Plain {
             return Err(BatchError::Unsupported { feature: "a copy of an encrypted or transactional batch" });
         }

@@ -119,6 +119,9 @@ impl LocalReplicas {
         let known_count = self.streams.get_by_id(stream.id).map_or(0, |known| known.partitions.len());
         // A message that comes by subject must find the stream's checks.
         self.streams.insert(Arc::clone(&stream));
+        for replica in stream.partitions.iter().skip(known_count).filter_map(|partition| partition.replica()) {
+            self.on_reachable(replica);
+        }
         for partition in stream.partitions.iter().skip(known_count).filter(|_| self.listens(&stream)) {
             self.subjects.attach(attachment(&stream, partition.subject()), Arc::clone(partition));
         }

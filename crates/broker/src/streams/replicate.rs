@@ -1,8 +1,9 @@
 //! Passes messages, and changes of links and of the lease, on to the partitions that they concern.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_partition::{LeaseChange, PartitionMessage, PeerEvent};
+use liftbridge_partition::{LeaseChange, Partition, PartitionMessage, PeerEvent};
 use liftbridge_types::BrokerId;
 use tokio::time::Instant;
 
@@ -17,6 +18,20 @@ impl LocalReplicas {
         let PartitionMessage { stream, partition, message } = message;
         if let Some(replica) = self.streams.replica(stream, partition) {
             replica.hear(PeerEvent::Message { from: from.clone(), message });
+        }
+    }
+
+    /// Has a follower report its position again, now that messages reach it. It has reported while it was being opened,
+    /// and the leader's answer may have been dropped. The leader would notice that only after seconds.
+    pub(crate) fn on_reachable(&self, replica: &Arc<Partition>) {
+        let route = replica.route();
+        let state = self.member.metadata.state();
+        let agreed = state.streams().get(route.stream.as_str()).and_then(|stream| stream.partition(route.partition));
+        if let Some(leader) = agreed.and_then(|partition| partition.leader.as_ref())
+            && *leader != self.member.id
+            && self.member.peers.is_linked(leader)
+        {
+            replica.hear(PeerEvent::Link { to: leader.clone(), is_up: true });
         }
     }
 

@@ -91,7 +91,10 @@ async fn place(
             (Arc::clone(node), Arc::clone(stream), Arc::clone(partition.route()), agreed.clone());
         let opened = spawn_blocking(move || opener.replicas.open_replica(&of, &route, &as_agreed)).await;
         match opened {
-            Ok(replica) => partition.keep(replica),
+            Ok(replica) => {
+                partition.keep(Arc::clone(&replica));
+                node.replicas.on_reachable(&replica);
+            }
             Err(error) => tracing::error!(%error, "a replica was not opened"),
         }
     }

@@ -97,6 +97,10 @@ impl ReadCalls<'_> {
         }
 
         let replica = Arc::clone(target.partition.replica_for(purpose(is_follower)).ok_or(NotLed::NotLeader)?);
+        // It would seem to be empty, and consumers would reset their positions.
+        if !replica.published_state().has_known_ends() {
+            return Err(NotLed::NotLeader);
+        }
         Ok(LedPartition {
             broker: self.broker.clone(),
             target,

@@ -73,7 +73,7 @@ impl PartitionHost {
 /// Shows how far the log of a paused partition goes. A log that was never begun has no files to look at.
 fn show_paused(context: &Arc<PartitionContext>, metadata: &PartitionMetadata) {
     if !context.server.known_logs.has(context.log_key()) {
-        return;
+        return context.published_state.confirm_ends();
     }
     match (LogOpening { context, metadata }).ends() {
         Ok((ends, decided)) => {

@@ -57,6 +57,7 @@ pub struct PublishedState {
     /// How many of them read for consumer groups.
     group_reader_count: AtomicUsize,
     is_replicated: AtomicBool,
+    has_known_ends: AtomicBool,
     /// Whether any offsets are hidden. It spares the reads of all other partitions the lock.
     has_hidden: AtomicBool,
     /// Whether other brokers keep the partition. It is checked for every message, unlike the rest of the state.
@@ -124,6 +125,7 @@ impl PublishedState {
             subscription_count: AtomicUsize::new(0),
             group_reader_count: AtomicUsize::new(0),
             is_replicated: AtomicBool::new(false),
+            has_known_ends: AtomicBool::new(false),
             has_hidden: AtomicBool::new(false),
             is_released: AtomicBool::new(false),
             release_count: AtomicU64::new(0),
@@ -141,6 +143,15 @@ impl PublishedState {
     pub fn view(&self) -> (StateSnapshot, Option<LogView>) {
         let shown = self.shown.lock();
         (shown.seen.clone(), shown.view.clone())
+    }
+
+    /// False if the files could not be read since the start. The offsets of the status are 0 then, and mean nothing.
+    pub fn has_known_ends(&self) -> bool {
+        self.has_known_ends.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn confirm_ends(&self) {
+        self.has_known_ends.store(true, Ordering::Release);
     }
 
     /// The full status, now.
@@ -333,6 +344,7 @@ impl PublishedState {
             shown.seen.generation += 1;
             shown.log_start = view.log_start();
             shown.view = Some(view);
+            self.confirm_ends();
         });
     }
 
@@ -365,6 +377,7 @@ impl PublishedState {
             shown.log_start = ends.log_start;
             shown.seen.log_end = ends.log_end;
             (shown.seen.high_watermark, shown.seen.decided) = (ends.high_watermark, decided);
+            self.confirm_ends();
         });
     }
 

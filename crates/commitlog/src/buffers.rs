@@ -18,8 +18,8 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-/// The allocator reuses smaller buffers well.
-const BUFFER_BYTES_MIN: usize = 64 * 1024;
+/// Smaller buffers are not kept, because the allocator reuses them well.
+pub const BUFFER_BYTES_MIN: usize = 64 * 1024;
 /// Callers count the bytes that they ask for. A buffer has at most an eighth more.
 const SLACK_DIVISOR: usize = 8;
 
@@ -43,7 +43,8 @@ pub fn into_bytes(buffer: Vec<u8>) -> Bytes {
     if is_worth_keeping { Bytes::from_owner(InUse(buffer)) } else { Bytes::from(buffer) }
 }
 
-pub(crate) fn copy_of(bytes: &[u8]) -> Vec<u8> {
+/// A buffer with a copy of these bytes.
+pub fn copy_of(bytes: &[u8]) -> Vec<u8> {
     let mut buffer = with_capacity(bytes.len());
     buffer.extend_from_slice(bytes);
     buffer

@@ -32,12 +32,14 @@ pub use append::Appended;
 #[cfg(test)]
 pub(crate) use claims::VOID_CLAIMS;
 pub(crate) use compact::COMPACTED_END;
+pub(crate) use durability::FailedSync;
 pub use durability::PendingSync;
 pub(crate) use preallocation::{Preallocation, ZEROS_BYTES_MAX};
 pub use repair::Repair;
 pub use repair::set_aside::SetAside;
 
 use crate::commit_log::unsynced_batches::UnsyncedBatches;
+use crate::committed_note::NoteFile;
 use crate::compaction::workbench::Workbench;
 use crate::encryption::{KeyError, LogKeys, segment_key};
 use crate::error::{AppendError, KeyFileError, LogError, OpenError, Shortage};
@@ -155,9 +157,11 @@ struct Active {
     /// How many bytes of the file are durable.
     durable_bytes: u64,
     /// Whether a sync of the file failed. A running sync holds this mutex.
-    sync_failed: Arc<Mutex<bool>>,
+    sync_failed: Arc<Mutex<Option<FailedSync>>>,
     preallocation: Preallocation,
     unsynced: UnsyncedBatches,
+    /// The file `committed-end`, if it is kept open. Here it is closed together with the log file.
+    notes: Option<NoteFile>,
 }
 
 impl Active {
@@ -171,6 +175,7 @@ impl Active {
             sync_failed: Arc::default(),
             preallocation: Preallocation::default(),
             unsynced: UnsyncedBatches::default(),
+            notes: None,
         }
     }
 }

@@ -12,6 +12,7 @@
 //! lost committed records. If they were not, a power cut may have taken them, as the sync policy allows.
 
 use std::io::{self, IoSlice};
+use std::sync::Arc;
 
 use liftbridge_types::{LeaderEpoch, Offset};
 
@@ -20,7 +21,7 @@ use crate::error::LogError;
 use crate::file_names::COMMITTED_END;
 use crate::leader_epochs::LeaderEpochs;
 use crate::small_file;
-use crate::storage::Storage;
+use crate::storage::{Storage, StorageFile};
 
 const NOTE_BYTES: usize = 24;
 /// The file starts again from the beginning when it reaches this size.
@@ -40,28 +41,36 @@ pub(crate) struct Note {
     pub(crate) is_synced: bool,
 }
 
-/// Notes that everything before `end` is committed. A crash of the machine may lose the note.
-pub(crate) fn write(
-    storage: &dyn Storage,
-    epochs: &LeaderEpochs,
-    end: Offset,
-    durable_end: Offset,
-) -> Result<(), LogError> {
-    let Some(epoch) = end.previous().and_then(|last| epochs.at(last)) else { return Ok(()) };
-    let note = Note { end, epoch, is_synced: end <= durable_end };
-    let file = match storage.open(COMMITTED_END) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => storage.create(COMMITTED_END),
-        opened => opened,
-    };
-    let file = file.map_err(|error| LogError::new("open", COMMITTED_END, error))?;
-    let written = file.bytes().and_then(|bytes| {
-        let is_in_order = bytes < FILE_BYTES_MAX && bytes % NOTE_BYTES as u64 == 0;
-        if !is_in_order {
-            file.truncate(0)?;
+/// The open file of notes. Drop it after an error, and before the file is removed or replaced.
+#[derive(Clone, Debug)]
+pub(crate) struct NoteFile {
+    file: Arc<dyn StorageFile>,
+    bytes: u64,
+}
+
+impl NoteFile {
+    pub(crate) fn open(storage: &dyn Storage) -> Result<Self, LogError> {
+        let file = match storage.open(COMMITTED_END) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => storage.create(COMMITTED_END),
+            opened => opened,
+        };
+        let opened = file.and_then(|file| Ok(Self { bytes: file.bytes()?, file }));
+        opened.map_err(|error| LogError::new("open", COMMITTED_END, error))
+    }
+
+    /// Notes that everything before `end` is committed. A crash of the machine may lose the note.
+    pub(crate) fn write(&mut self, epochs: &LeaderEpochs, end: Offset, durable_end: Offset) -> Result<(), LogError> {
+        let Some(epoch) = end.previous().and_then(|last| epochs.at(last)) else { return Ok(()) };
+        let note = Note { end, epoch, is_synced: end <= durable_end };
+        let failed = |error| LogError::new("write", COMMITTED_END, error);
+        if self.bytes >= FILE_BYTES_MAX || !self.bytes.is_multiple_of(NOTE_BYTES as u64) {
+            self.file.truncate(0).map_err(failed)?;
+            self.bytes = 0;
         }
-        file.append(if is_in_order { bytes } else { 0 }, &mut [IoSlice::new(&encode(note))])
-    });
-    written.map_err(|error| LogError::new("write", COMMITTED_END, error))
+        self.file.append(self.bytes, &mut [IoSlice::new(&encode(note))]).map_err(failed)?;
+        self.bytes += NOTE_BYTES as u64;
+        Ok(())
+    }
 }
 
 /// Replaces all notes with this one. It is durable once the directory is synced.
@@ -119,7 +128,7 @@ mod tests {
     }
 
     fn write(storage: &dyn Storage, epochs: &LeaderEpochs, end: Offset) -> Result<(), LogError> {
-        super::write(storage, epochs, end, Offset::ZERO)
+        NoteFile::open(storage)?.write(epochs, end, Offset::ZERO)
     }
 
     fn noted(storage: &dyn Storage, epochs: &LeaderEpochs, log_end: u64) -> Option<Offset> {
@@ -161,8 +170,9 @@ mod tests {
     #[test]
     fn the_file_stays_small() {
         let storage = MemoryVolume::new().directory("log");
+        let mut notes = NoteFile::open(&*storage).unwrap();
         for end in 1..1000 {
-            write(&*storage, &epochs(), Offset::new(end)).unwrap();
+            notes.write(&epochs(), Offset::new(end), Offset::ZERO).unwrap();
             assert!(storage.open(COMMITTED_END).unwrap().bytes().unwrap() <= FILE_BYTES_MAX);
             assert_eq!(noted(&*storage, &epochs(), 1000), Some(Offset::new(end)));
         }

@@ -30,17 +30,18 @@ use std::io;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 
 pub use paths::JOURNAL_DIRECTORY;
 pub use side_by_side::SideBySide;
 pub use stored::JournalContent;
 
 use crate::commit_log::PendingSync;
-use crate::error::LogError;
+use crate::error::{LogError, Shortage};
 use crate::journal::covered_files::{CoveredFiles, DueSync, Need};
-use crate::journal::entry::Entry;
+use crate::journal::entry::{Entry, ShortBytes};
 use crate::journal::guard::GuardedDirectory;
-use crate::journal::paths::path_of;
+use crate::journal::paths::path_parts;
 use crate::journal::replay::{Kept, replay};
 use crate::journal::rounds::{EncodedEntry, Layout, Round, RoundOutcome, RoundWriter};
 use crate::journal::sealed_files::{Disposal, SealedFiles};
@@ -185,6 +186,8 @@ impl Journal {
     /// if that does not help. Entries also stay if their log is gone, because its disk may only be unmounted. They go
     /// when the log begins anew, or with [`Journal::give_up_missing`].
     ///
+    /// Damaged entries are left out. Call [`JournalContent::damaged_files`] first to learn of them.
+    ///
     /// # Errors
     /// When the journal itself cannot be read, or a newer version wrote it.
     pub fn open(volume: Arc<dyn Volume>, options: JournalOptions) -> Result<Arc<Self>, LogError> {
@@ -203,7 +206,7 @@ impl Journal {
     ) -> Result<Arc<Self>, LogError> {
         let storage = volume.directory(JOURNAL_DIRECTORY);
         // An earlier process may have removed files without a sync. A crash must not bring their entries back.
-        storage.sync_directory().map_err(|error| LogError::new("sync", JOURNAL_DIRECTORY, error))?;
+        stored::sync_directory(&*storage)?;
         let stored::Listing { in_use: sealed, spares } = stored::list(&*storage)?;
         let mut state = State::default();
         for number in &sealed {
@@ -248,11 +251,12 @@ impl Journal {
         if sync.bytes() > self.options.entry_bytes_max {
             return None;
         }
-        let path = path_of(directory, sync.file_name());
-        let mut entries = Vec::new();
+        let path = ShortBytes::from_iter(path_parts(directory, sync.file_name()).into_iter().flat_map(str::bytes));
+        let path = str::from_utf8(&path).ok()?;
+        let mut entries = SmallVec::<[EncodedEntry; 2]>::new();
         let mut position = sync.position();
         for bytes in sync.batches()?.iter() {
-            let entry = Entry { path: &path, position, bytes };
+            let entry = Entry { path, position, bytes };
             entries.push(EncodedEntry { header: entry.header()?, bytes: bytes.clone() });
             position = entry.end();
         }
@@ -265,10 +269,10 @@ impl Journal {
             // The last round of a file goes beyond its size.
             Layout::Ring { file_bytes, ring_bytes } => bytes >= ring_bytes || round_bytes >= file_bytes / 2,
         };
-        if is_full || state.failure.is_some() || state.covered.has_failed(&path) {
+        if is_full || state.failure.is_some() || state.covered.failure(path).is_some() {
             return None;
         }
-        let path = state.covered.note_added(&path, sync, self.options.log_sync_bytes);
+        let path = state.covered.note_added(path, sync, self.options.log_sync_bytes);
         let round = state.round.add(path, entries);
         Some(JournaledSync { journal: Arc::clone(self), round, sync: sync.duplicate() })
     }
@@ -361,7 +365,12 @@ impl Journal {
         let settled = self.settle_sealed(&mut sealed);
         let Some(path) = in_the_way() else { return Ok(()) };
         let cause = settled.map_or_else(Some, |mut settled| settled.kept.remove(&*path).and_then(Kept::into_error));
-        Err(cause.map_or_else(|| io::Error::other("the journal has entries for this file"), |cause| cause.source))
+        Err(match cause {
+            None => io::Error::other("the journal has entries for this file"),
+            // Only the system's own code shows this shortage.
+            Some(cause) if cause.shortage() == Some(Shortage::Files) => cause.source,
+            Some(cause) => io::Error::new(cause.source.kind(), cause.to_string()),
+        })
     }
 
     fn settle_sealed(&self, sealed: &mut SealedFiles) -> Result<Settled, LogError> {
@@ -408,11 +417,12 @@ impl Journal {
         side_by_side::for_each(self.side_by_side, syncs, |due| {
             let outcome = due.sync.run();
             let mut state = self.state.lock();
-            if outcome.is_ok() {
-                state.covered.note_synced(&due);
-            } else {
-                state.covered.note_failed_sync(&due.path);
-                state.must_settle = true;
+            match outcome {
+                Ok(()) => state.covered.note_synced(&due),
+                Err(error) => {
+                    state.covered.note_failed_sync(&due.path, &error);
+                    state.must_settle = true;
+                }
             }
         });
     }
@@ -420,7 +430,7 @@ impl Journal {
     /// Writes and syncs the entries that wait.
     fn write_round(&self, writer: &mut RoundWriter) {
         let mut state = self.state.lock();
-        let round = std::mem::take(&mut state.round);
+        let round = state.round.take();
         round.paths().for_each(|path| state.covered.note_written(path, writer.number()));
         let layout = state.layout;
         drop(state);

@@ -25,7 +25,7 @@ use crate::storage::{Storage, StorageFile};
 #[derive(Debug)]
 pub(crate) struct Segment {
     base: Offset,
-    log_name: String,
+    log_name: Arc<str>,
     extent: RwLock<Extent>,
     index: Mutex<IndexSlot>,
     /// The open log file, shared by all readers and the appender. It is closed when the last of them drops it.
@@ -88,7 +88,7 @@ impl Segment {
     fn with_extent(base: Offset, extent: Extent, index: IndexSlot) -> Self {
         Self {
             base,
-            log_name: file_names::log(base),
+            log_name: file_names::log(base).into(),
             extent: RwLock::new(extent),
             index: Mutex::new(index),
             file: Mutex::new(None),
@@ -152,6 +152,10 @@ impl Segment {
     /// The name of the log file.
     pub(crate) fn log_name(&self) -> &str {
         &self.log_name
+    }
+
+    pub(crate) fn shared_log_name(&self) -> Arc<str> {
+        Arc::clone(&self.log_name)
     }
 
     /// The current extent.

@@ -10,9 +10,10 @@ use liftbridge_types::{Offset, SyncPolicy};
 use parking_lot::Mutex;
 
 use super::CommitLog;
+use super::unsynced_batches::SyncBatches;
 use crate::batch::Batch;
 use crate::checkpoint::Checkpoint;
-use crate::committed_note;
+use crate::committed_note::NoteFile;
 use crate::error::{AppendError, LogError, Shortage};
 use crate::file_names;
 use crate::small_file;
@@ -28,11 +29,11 @@ use crate::storage::StorageFile;
 pub struct PendingSync {
     file: Arc<dyn StorageFile>,
     file_name: Arc<str>,
-    failed: Arc<Mutex<bool>>,
+    failed: Arc<Mutex<Option<FailedSync>>>,
     /// The part of the file that is not durable yet.
     unsynced: Range<u64>,
     /// The bytes of that part, if the log still had them in memory.
-    batches: Option<Vec<Bytes>>,
+    batches: Option<SyncBatches>,
     end: Offset,
     truncation_count: u64,
 }
@@ -85,15 +86,28 @@ impl PendingSync {
     }
 }
 
-/// Syncs a file, unless an earlier sync of it has `failed`.
-pub(super) fn sync_unless_failed(file: &dyn StorageFile, failed: &Mutex<bool>) -> io::Result<()> {
-    let mut failed = failed.lock();
-    if *failed {
-        return Err(io::Error::other("an earlier sync of this file failed"));
+/// Why a sync of a file has failed. The journal may have run that sync, so that no caller has seen the cause.
+#[derive(Debug)]
+pub(crate) struct FailedSync(String);
+
+impl FailedSync {
+    pub(crate) fn of(error: &io::Error) -> Self {
+        Self(error.to_string())
     }
-    let outcome = file.sync();
-    *failed = outcome.is_err();
-    outcome
+
+    /// The error of each later sync. It is never a shortage, because free space does not bring the bytes back.
+    pub(crate) fn later_error(&self) -> io::Error {
+        io::Error::other(format!("an earlier sync of this file failed: {}", self.0))
+    }
+}
+
+/// Syncs a file, unless an earlier sync of it has `failed`.
+pub(super) fn sync_unless_failed(file: &dyn StorageFile, failed: &Mutex<Option<FailedSync>>) -> io::Result<()> {
+    let mut failed = failed.lock();
+    if let Some(failed) = &*failed {
+        return Err(failed.later_error());
+    }
+    file.sync().inspect_err(|error| *failed = Some(FailedSync::of(error)))
 }
 
 impl CommitLog {
@@ -119,7 +133,7 @@ impl CommitLog {
         let due = self.active.as_ref().filter(|_| self.durable_end() < end);
         Ok(due.map(|active| PendingSync {
             file: Arc::clone(&active.file),
-            file_name: active.segment.log_name().into(),
+            file_name: active.segment.shared_log_name(),
             failed: Arc::clone(&active.sync_failed),
             unsynced: active.durable_bytes..active.segment.log_bytes(),
             batches: active.unsynced.filling(&(active.durable_bytes..active.segment.log_bytes())),
@@ -192,6 +206,17 @@ impl CommitLog {
     /// # Errors
     /// When the storage fails. The log is as usable as before.
     pub fn note_committed(&mut self, high_watermark: Offset) -> Result<(), LogError> {
+        let noted = self.note_committed_and_keep_open(high_watermark);
+        self.close_notes();
+        noted
+    }
+
+    /// Like [`CommitLog::note_committed`], but the next note needs only one system call. That takes a second file
+    /// descriptor until the next checkpoint, or until the log is parked.
+    ///
+    /// # Errors
+    /// As [`CommitLog::note_committed`].
+    pub fn note_committed_and_keep_open(&mut self, high_watermark: Offset) -> Result<(), LogError> {
         self.note_high_watermark(high_watermark);
         if !self.is_behind(high_watermark) {
             return Ok(());
@@ -201,12 +226,28 @@ impl CommitLog {
         // A failed note is not retried, because a newer one will follow.
         self.noted_high_watermark = self.high_watermark;
         self.noted_synced_end = synced_end;
-        self.has_committed_notes = true;
-        if has_more_synced && synced_end < self.high_watermark {
-            committed_note::write(self.storage(), &self.epochs, synced_end, self.durable_end())?;
+        // Without the epoch of a committed record there is no note to write.
+        if self.high_watermark.previous().and_then(|last| self.epochs.at(last)).is_none() {
+            return Ok(());
         }
-        committed_note::write(self.storage(), &self.epochs, self.high_watermark, self.durable_end())?;
+        self.has_committed_notes = true;
+        let kept_open = self.active.as_mut().and_then(|active| active.notes.take());
+        let mut notes = kept_open.map_or_else(|| NoteFile::open(self.storage()), Ok)?;
+        if has_more_synced && synced_end < self.high_watermark {
+            notes.write(&self.epochs, synced_end, self.durable_end())?;
+        }
+        notes.write(&self.epochs, self.high_watermark, self.durable_end())?;
+        if let Some(active) = &mut self.active {
+            active.notes = Some(notes);
+        }
         Ok(())
+    }
+
+    /// Call this before `committed-end` is removed or replaced. Otherwise later notes would go to the old file.
+    pub(super) fn close_notes(&mut self) {
+        if let Some(active) = &mut self.active {
+            active.notes = None;
+        }
     }
 
     /// Calls [`CommitLog::checkpoint`] if enough bytes were appended since the last checkpoint.
@@ -222,6 +263,7 @@ impl CommitLog {
 
     /// Syncs and writes a checkpoint with the given log start.
     pub(super) fn write_checkpoint(&mut self, log_start: Offset, high_watermark: Offset) -> Result<(), AppendError> {
+        self.close_notes();
         self.sync()?;
         let Some(newest) = self.shared.segments().last().cloned() else { return Ok(()) };
         self.store_epochs()?;

@@ -237,6 +237,23 @@ fn the_last_high_watermark_is_known_after_a_crash() {
 }
 
 #[test]
+fn a_note_in_a_file_that_was_kept_open_takes_one_operation_and_is_found_after_a_checkpoint() {
+    let volume = crate::FaultyVolume::new(1);
+    let storage = volume.directory("log");
+    let mut log = open(&storage, small());
+    append_at(&mut log, 1, 0, &["a", "b", "c"]);
+    log.note_committed_and_keep_open(Offset::new(1)).unwrap();
+    let operations_before = volume.operation_count();
+    log.note_committed_and_keep_open(Offset::new(2)).unwrap();
+    assert_eq!(volume.operation_count() - operations_before, 1);
+
+    log.checkpoint(Offset::new(2)).unwrap();
+    log.note_committed_and_keep_open(Offset::new(3)).unwrap();
+    drop(log);
+    assert_eq!(open(&storage, small()).high_watermark(), Offset::new(3));
+}
+
+#[test]
 fn batches_of_another_log_are_taken_unchanged_and_only_in_order() {
     let mut leader = open(&memory(), small());
     fill(&mut leader, 20, 4);

@@ -145,6 +145,7 @@ impl CommitLog {
             small_file::remove(self.storage(), &file_names::index(newest.base()))?;
         }
         if end < self.high_watermark {
+            self.close_notes();
             small_file::remove(self.storage(), file_names::COMMITTED_END)?;
         }
         let recovery_offset = cut.map_or(end, |cut| cut.end);

@@ -5,9 +5,13 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 /// Enough for the largest sync that a server gives to its journal, and for the next one.
 const BYTES_MAX: u64 = 512 * 1024;
+
+/// The batches of one sync.
+pub(super) type SyncBatches = SmallVec<[Bytes; 2]>;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct UnsyncedBatches {
@@ -36,7 +40,7 @@ impl UnsyncedBatches {
     }
 
     /// The batches, if they fill exactly this part of the file.
-    pub(super) fn filling(&self, place: &Range<u64>) -> Option<Vec<Bytes>> {
+    pub(super) fn filling(&self, place: &Range<u64>) -> Option<SyncBatches> {
         (self.place == *place).then(|| self.batches.iter().cloned().collect())
     }
 }

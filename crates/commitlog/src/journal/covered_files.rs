@@ -1,10 +1,11 @@
 //! Which log files have entries in the journal, and what each needs before its entries may go. No I/O happens here.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 
-use crate::commit_log::PendingSync;
+use crate::commit_log::{FailedSync, PendingSync};
 use crate::journal::entry::Entry;
 use crate::journal::paths::{path_of, split_path};
 
@@ -49,7 +50,7 @@ pub(super) struct CoveredFiles {
     files: BTreeMap<Arc<str>, Covered>,
     /// Files of which a sync has failed while they had entries. The medium may report a failure only once, and it may
     /// have reported it to the journal. So their syncs fail until their logs are opened again.
-    failed: BTreeSet<Arc<str>>,
+    failed: BTreeMap<Arc<str>, FailedSync>,
     /// The files to sync before the next settling.
     due: BTreeSet<Arc<str>>,
 }
@@ -159,10 +160,10 @@ impl CoveredFiles {
     }
 
     /// Notes that a sync of a file has failed.
-    pub(super) fn note_failed_sync(&mut self, path: &str) {
+    pub(super) fn note_failed_sync(&mut self, path: &str, error: &io::Error) {
         if let Some(file) = self.files.get_mut(path) {
             file.need = Need::Rewrite;
-            self.failed.insert(Arc::from(path));
+            self.failed.entry(Arc::from(path)).or_insert_with(|| FailedSync::of(error));
         }
     }
 
@@ -171,8 +172,8 @@ impl CoveredFiles {
         self.failed.remove(path);
     }
 
-    pub(super) fn has_failed(&self, path: &str) -> bool {
-        self.failed.contains(path)
+    pub(super) fn failure(&self, path: &str) -> Option<&FailedSync> {
+        self.failed.get(path)
     }
 
     /// Forgets the files whose entries are gone with the journal files before `sealed_end`.

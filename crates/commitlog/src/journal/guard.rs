@@ -139,10 +139,10 @@ impl StorageFile for GuardedFile {
     fn sync(&self) -> io::Result<()> {
         let journal = self.journal()?;
         let _syncing = self.syncing.lock();
-        if journal.state.lock().covered.has_failed(&self.path) {
-            return Err(io::Error::other("an earlier sync of this file failed"));
+        if let Some(failed) = journal.state.lock().covered.failure(&self.path) {
+            return Err(failed.later_error());
         }
-        self.below.sync().inspect_err(|_| journal.state.lock().covered.note_failed_sync(&self.path))
+        self.below.sync().inspect_err(|error| journal.state.lock().covered.note_failed_sync(&self.path, error))
     }
 
     fn truncate(&self, bytes: u64) -> io::Result<()> {

@@ -5,7 +5,12 @@ pub const JOURNAL_DIRECTORY: &str = "journal";
 
 /// The path of a file, from the root of the volume.
 pub(super) fn path_of(directory: &str, name: &str) -> String {
-    if directory.is_empty() { name.to_owned() } else { format!("{directory}/{name}") }
+    path_parts(directory, name).concat()
+}
+
+/// The same in pieces, for a caller that must not allocate.
+pub(super) fn path_parts<'a>(directory: &'a str, name: &'a str) -> [&'a str; 3] {
+    [directory, if directory.is_empty() { "" } else { "/" }, name]
 }
 
 /// The directory and the name of the file at `path`.

@@ -8,10 +8,12 @@ use bytes::Bytes;
 use crate::commit_log::Preallocation;
 use crate::encryption::random;
 use crate::error::LogError;
-use crate::journal::entry::{Salt, ring_header};
+use crate::journal::entry::{Salt, ShortBytes, ring_header};
 use crate::journal::stored;
-use crate::small_file;
 use crate::storage::{BLOCK_BYTES, Storage, StorageFile};
+
+/// From this size on, a round that makes a file of the ring grow gives its pages back to the system.
+const UNCACHED_ROUND_BYTES: u64 = 512 * 1024;
 
 /// Whether a round is durable in the journal. It is set once the round was written, or could not be.
 pub(super) type RoundOutcome = Arc<OnceLock<bool>>;
@@ -19,7 +21,7 @@ pub(super) type RoundOutcome = Arc<OnceLock<bool>>;
 /// An entry that shares its bytes with its log.
 #[derive(Debug)]
 pub(super) struct EncodedEntry {
-    pub(super) header: Vec<u8>,
+    pub(super) header: ShortBytes,
     pub(super) bytes: Bytes,
 }
 
@@ -34,11 +36,20 @@ pub(super) struct Round {
 
 impl Round {
     /// Adds entries for the file at `path`.
-    pub(super) fn add(&mut self, path: Arc<str>, entries: Vec<EncodedEntry>) -> RoundOutcome {
-        self.bytes += entries.iter().map(|entry| (entry.header.len() + entry.bytes.len()) as u64).sum::<u64>();
-        self.entries.extend(entries);
+    pub(super) fn add(&mut self, path: Arc<str>, entries: impl IntoIterator<Item = EncodedEntry>) -> RoundOutcome {
+        for entry in entries {
+            self.bytes += (entry.header.len() + entry.bytes.len()) as u64;
+            self.entries.push(entry);
+        }
         self.paths.push(path);
         Arc::clone(&self.outcome)
+    }
+
+    /// Leaves an empty round with room for as many entries.
+    pub(super) fn take(&mut self) -> Self {
+        let entries = Vec::with_capacity(self.entries.len());
+        let paths = Vec::with_capacity(self.paths.len());
+        std::mem::replace(self, Self { entries, paths, ..Self::default() })
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -76,6 +87,8 @@ struct OpenFile {
     file: Arc<dyn StorageFile>,
     /// Where the next round begins.
     end: u64,
+    /// Its length before this use.
+    old_bytes: u64,
     zeros: Preallocation,
     /// `None` in format 1.
     salt: Option<Salt>,
@@ -132,7 +145,7 @@ impl RoundWriter {
             NewestFile::Open(open) => open,
             NewestFile::None => {
                 let open = self.begin_file(layout).map_err(failed("create"))?;
-                small_file::sync_directory(&*self.storage)?;
+                stored::sync_directory(&*self.storage)?;
                 open
             }
         };
@@ -142,6 +155,11 @@ impl RoundWriter {
         };
         let bytes = open.append(round, file_bytes).map_err(failed("write"))?;
         open.file.sync().map_err(failed("sync"))?;
+        if open.salt.is_some() && open.end > open.old_bytes && bytes >= UNCACHED_ROUND_BYTES {
+            // Only a recovery reads these pages. Once they are free, the next round reuses them, which costs less than
+            // fresh memory. The round is durable even if this fails.
+            drop(open.file.drop_cache());
+        }
         let is_full = open.end >= file_bytes;
         self.file = NewestFile::Open(open);
         if is_full {
@@ -156,6 +174,7 @@ impl RoundWriter {
             return Ok(OpenFile {
                 file: self.storage.create(&name)?,
                 end: 0,
+                old_bytes: 0,
                 zeros: Preallocation::default(),
                 salt: None,
             });
@@ -171,7 +190,14 @@ impl RoundWriter {
             self.storage.rename(&spare, &name)?;
             self.spares.pop();
         }
-        Ok(OpenFile { zeros: Preallocation::up_to(file.bytes()?), file, end: BLOCK_BYTES as u64, salt: Some(salt) })
+        let old_bytes = file.bytes()?;
+        Ok(OpenFile {
+            zeros: Preallocation::up_to(old_bytes),
+            file,
+            old_bytes,
+            end: BLOCK_BYTES as u64,
+            salt: Some(salt),
+        })
     }
 }
 

@@ -76,7 +76,9 @@ impl SealedFiles {
             }
         }
         if has_files {
-            small_file::sync_directory(storage)?;
+            // A failed attempt to shrink a file may have left messages there.
+            small_file::remove(storage, UNFINISHED)?;
+            stored::sync_directory(storage)?;
         }
         failure.map_or(Ok(()), Err)?;
         let settled = Self { remaining: staying, remaining_count: kept.len(), numbers: kept, ..Self::default() };

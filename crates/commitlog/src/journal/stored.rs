@@ -27,9 +27,18 @@ pub(super) fn spare_name(number: u64) -> String {
     format!("{number:020}{SPARE_SUFFIX}")
 }
 
+/// The path of that file, from the root of the volume.
+pub(super) fn path(number: u64) -> String {
+    path_of(JOURNAL_DIRECTORY, &name(number))
+}
+
+pub(super) fn sync_directory(storage: &dyn Storage) -> Result<(), LogError> {
+    storage.sync_directory().map_err(|error| LogError::new("sync", JOURNAL_DIRECTORY, error))
+}
+
 /// The error of an operation on the journal file with this number.
 pub(super) fn error(operation: &'static str, number: u64, source: io::Error) -> LogError {
-    LogError::new(operation, &path_of(JOURNAL_DIRECTORY, &name(number)), source)
+    LogError::new(operation, &path(number), source)
 }
 
 /// The numbers of the journal's files, ascending.
@@ -105,6 +114,22 @@ impl JournalContent {
             by_directory.entry(directory.to_owned()).or_default().insert(name.to_owned(), patches);
         }
         Ok(Self { by_directory: by_directory.into_iter().map(|(path, files)| (path, Arc::new(files))).collect() })
+    }
+
+    /// The paths of the ring's files that have lost durable entries. If the machine has crashed, any log may lack
+    /// records then. Damage in the last two rounds of a file can pass for a torn write. The journal must not be open.
+    ///
+    /// # Errors
+    /// As [`JournalContent::read`].
+    pub fn damaged_files(volume: &dyn Volume) -> Result<Vec<String>, LogError> {
+        let storage = volume.directory(JOURNAL_DIRECTORY);
+        let mut damaged = Vec::new();
+        for number in list(&*storage)?.in_use {
+            if entry::is_damaged(&read(&*storage, number)?) {
+                damaged.push(path(number));
+            }
+        }
+        Ok(damaged)
     }
 
     /// Shows a log's directory as [`Journal::open`](crate::Journal::open) would leave it. `storage` is the directory at

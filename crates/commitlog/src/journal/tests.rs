@@ -378,7 +378,9 @@ fn a_journal_of_a_newer_version_is_refused_and_stays() {
     let server = server_with_one_round();
     let name = stored::name(stored::list(&*server.volume.directory(JOURNAL_DIRECTORY)).unwrap().in_use[0]);
     // Version 3, and the checksum that belongs to it.
-    [3, 4].into_iter().for_each(|byte| server.volume.flip_bit(&path_of(JOURNAL_DIRECTORY, &name), byte, 1).unwrap());
+    [3, 4]
+        .into_iter()
+        .for_each(|byte| server.volume.flip_bit(&paths::path_of(JOURNAL_DIRECTORY, &name), byte, 1).unwrap());
     let refusal = Journal::open(Arc::new(server.volume.clone()), JournalOptions::default()).unwrap_err();
     assert!(refusal.to_string().contains("it has format 3, and this version reads up to format 2"), "{refusal}");
     assert_eq!(server.journal_files(), 1);

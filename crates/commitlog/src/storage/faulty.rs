@@ -49,13 +49,16 @@ struct Medium {
     inode_count: u64,
     /// Grows with every crash. Handles from before a crash no longer work.
     life: u64,
+    /// By the extension of the old name.
+    rename_counts: BTreeMap<String, u64>,
 }
 
 impl FaultyVolume {
     /// An empty volume without planned faults.
     pub fn new(seed: u64) -> Self {
         let (directories, faults, random) = (BTreeMap::new(), Faults::default(), Random::new(seed));
-        Self { medium: Arc::new(Mutex::new(Medium { directories, faults, random, inode_count: 0, life: 0 })) }
+        let medium = Medium { directories, faults, random, inode_count: 0, life: 0, rename_counts: BTreeMap::new() };
+        Self { medium: Arc::new(Mutex::new(medium)) }
     }
 
     /// Simulates a power cut. Handles of directories and files from before it return errors, and new handles show the
@@ -72,6 +75,12 @@ impl FaultyVolume {
         for inode in survivors.values() {
             inode.content.lock().crash(random);
         }
+    }
+
+    /// How many files with this extension have got another name. For `spare`, that is how often a
+    /// [`Journal`](crate::Journal) has reused a file.
+    pub fn rename_count(&self, extension: &str) -> u64 {
+        self.medium.lock().rename_counts.get(extension).copied().unwrap_or_default()
     }
 
     /// The number of operations of all kinds so far. With [`FaultyVolume::fail_operation`], a test can let each of
@@ -329,6 +338,9 @@ impl Storage for FaultyDirectory {
         check_name(to)?;
         self.operate(|medium| {
             medium.names(&self.path)?.rename(from, to)?;
+            if let Some((_, extension)) = from.rsplit_once('.') {
+                *medium.rename_counts.entry(extension.to_owned()).or_default() += 1;
+            }
             // The file that now has this name is at another place on the medium.
             medium.faults.plan_unreadable(&format!("{}/{to}", self.path), None);
             Ok(())

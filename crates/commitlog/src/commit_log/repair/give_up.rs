@@ -74,6 +74,7 @@ impl CommitLog {
         self.store_epochs()?;
         // Between the truncation and the sync, only this note shows that the offsets were given out.
         let note = Note { end, epoch: self.epochs.newest().unwrap_or_default(), is_synced: true };
+        self.close_notes();
         committed_note::replace(self.storage(), note)?;
         self.sync_directory()?;
         // A truncation of committed records would remove the note, and so would a checkpoint that knows of it.

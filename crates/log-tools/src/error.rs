@@ -12,6 +12,11 @@ use thiserror::Error;
 pub enum ToolError {
     #[error("cannot read `{}`: {source}", path.display())]
     ReadFile { path: PathBuf, source: io::Error },
+    #[error(
+        "`{}` is damaged, and a repair would hide that from the server: start and stop the server once, and then repair",
+        .0.display()
+    )]
+    DamagedJournal(PathBuf),
     #[error("`{}` holds no log files; name the directory of one partition, such as DATA/streams/7-orders/0", .0.display())]
     NoLogFiles(PathBuf),
     #[error("{}: it has no such partition; `log stats` shows the names of its streams", .0.display())]

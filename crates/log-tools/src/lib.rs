@@ -31,6 +31,7 @@ mod walk;
 
 pub use error::ToolError;
 pub use found_log::{FoundLog, LogName};
+pub use journal::damaged_journal_files;
 pub use keys::{KEY_VARIABLE, KeySources, VARIABLE_KEY_ID};
 pub use messages::{Messages, OpenedLog, Point, Selection};
 pub use opening::lock;

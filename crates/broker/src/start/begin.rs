@@ -21,7 +21,7 @@ use std::num::NonZero;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use liftbridge_commitlog::Journal;
+use liftbridge_commitlog::{Journal, JournalContent, Volume};
 use liftbridge_metadata_raft::{
     Applied, CLUSTER_LEVEL, DeletedStream, EncryptionAtRest, LogIndex, Metadata, MetadataOptions, NoteJoinedError,
     Part, Ports, Presence, RaftStatus, Recovery, Stream, note_joined,
@@ -84,7 +84,7 @@ pub struct Start {
     node: Arc<Node>,
     config: BrokerConfig,
     identity: Identity,
-    /// Which records may be missing although an earlier run reported them as durable, according to the sync policies.
+    /// Which records may be missing although an earlier run reported them as durable.
     missing: Missing,
     question: Question,
     follower: MetadataFollower,
@@ -325,6 +325,9 @@ fn open_metadata(
     if let Some(warning) = missing.warning() {
         tracing::warn!("{warning}");
     }
+    // The doubt has to be on the disk first, because opening the journal removes its files.
+    let missing =
+        if report_journal_damage(volume)? { clean_stop::doubt_all_streams(volume).map_err(unusable)? } else { missing };
     let journal = Journal::open_with_threads(Arc::clone(&config.volume), config.syncs.journal, settle_side_by_side)
         .map_err(|error| StartError::Storage { reason: error.to_string() })?;
     if let Err(error) = directories::remove_leftovers(volume) {
@@ -335,6 +338,17 @@ fn open_metadata(
         metadata.carried_out(recovery.index);
     }
     Ok(Opened { metadata, recovery, journal, unremoved, missing })
+}
+
+/// Logs the damaged files of the journal. Returns whether there are any.
+fn report_journal_damage(volume: &dyn Volume) -> Result<bool, StartError> {
+    let files =
+        JournalContent::damaged_files(volume).map_err(|error| StartError::Storage { reason: error.to_string() })?;
+    for file in &files {
+        tracing::error!(%file, "the journal is damaged: if the machine has crashed, acknowledged messages of any stream may \
+            be missing here. Replicas on other servers may have them. Check the disk");
+    }
+    Ok(!files.is_empty())
 }
 
 /// Opens the links: the other servers can call this one, and this one can call those that it knows.

@@ -91,6 +91,18 @@ pub fn begin(volume: &dyn Volume, default: SyncPolicy, boot: Option<&str>) -> io
     })
 }
 
+/// Puts the newest records of all streams in doubt, until the next clean stop. That takes no room on the disk.
+pub fn doubt_all_streams(volume: &dyn Volume) -> io::Result<Missing> {
+    let root = volume.directory("");
+    let file = match blank(&*root) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => root.create(FILE),
+        blanked => blanked,
+    };
+    file?.sync()?;
+    root.sync_directory()?;
+    Ok(Missing::OfAnyStream)
+}
+
 fn note(volume: &dyn Volume, boot: Option<&str>, more: &str) -> io::Result<()> {
     one_line_file::create(volume, FILE, &format!("{}{more}", boot.unwrap_or(UNKNOWN_BOOT)))
 }

@@ -3,7 +3,9 @@
 mod summary;
 mod verdict;
 
-use liftbridge_log_tools::{FoundLog, ToolError, Verdict, verify};
+use std::path::Path;
+
+use liftbridge_log_tools::{FoundLog, ToolError, Verdict, damaged_journal_files, verify};
 
 use crate::commands::log::arguments::{DirectoryArgument, PartitionArgument};
 use crate::commands::log::shown::{OfLog, with_bar};
@@ -26,9 +28,9 @@ pub(super) fn run(arguments: &VerifyArguments, output: &mut Output) -> Result<()
         [log] if search.is_one_log()? => {
             let verdict = judge(log)?;
             output.result(&OfLog::new(log, &verdict), || verdict::text(&verdict))?;
-            verdict.damaged_ranges
+            verdict.damaged_ranges + if verdict.in_use { 0 } else { report_journal_damage(&log.directory)? }
         }
-        logs => verify_all(logs, output)?,
+        logs => verify_all(&search.directory, logs, output)?,
     };
     match ranges {
         0 => Ok(()),
@@ -37,7 +39,7 @@ pub(super) fn run(arguments: &VerifyArguments, output: &mut Output) -> Result<()
 }
 
 /// Returns the number of damaged ranges. If one log cannot be read, the others are still verified.
-fn verify_all(logs: &[FoundLog], output: &mut Output) -> Result<usize, Failure> {
+fn verify_all(directory: &Path, logs: &[FoundLog], output: &mut Output) -> Result<usize, Failure> {
     let mut summary = Summary::default();
     for log in logs {
         match judge(log) {
@@ -48,7 +50,23 @@ fn verify_all(logs: &[FoundLog], output: &mut Output) -> Result<usize, Failure> 
             }
         }
     }
+    if !summary.is_in_use() {
+        summary.add_damaged_journal_files(report_journal_damage(directory)?);
+    }
     summary.finish(output)
+}
+
+/// Returns the number of damaged files. No server may run, because it would overwrite them while they are read.
+fn report_journal_damage(directory: &Path) -> Result<usize, ToolError> {
+    let files = damaged_journal_files(directory)?;
+    for file in &files {
+        failure::warn(&format!(
+            "`{}` is damaged: if the machine has crashed, any log may lack its newest messages. The next start removes \
+             this file",
+            file.display()
+        ));
+    }
+    Ok(files.len())
 }
 
 fn judge(log: &FoundLog) -> Result<Verdict, ToolError> {

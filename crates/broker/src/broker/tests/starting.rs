@@ -110,6 +110,8 @@ async fn a_directory_that_cannot_be_read_takes_its_partition_offline_and_no_othe
         spoil(spoiled);
         let broker = start(&volume).await;
         assert_eq!(values(&broker, "good", 0).await, ["hello"]);
+        let led = broker.reading().led(&Authorized::internal(()), "bad", 0);
+        assert_eq!(led.err(), Some(crate::NotLed::NotLeader), "it must not pass for an empty partition");
         let refused = publish(&broker, to("bad", 0, "x")).await.unwrap_err().to_string();
         assert!(refused.contains(partition_directory.to_str().unwrap()), "{refused}");
         stop(broker).await;
@@ -117,6 +119,29 @@ async fn a_directory_that_cannot_be_read_takes_its_partition_offline_and_no_othe
     }
     let broker = start(&volume).await;
     assert_eq!(values(&broker, "bad", 0).await, ["hello"]);
+    stop(broker).await;
+}
+
+#[tokio::test]
+async fn a_damaged_journal_leaves_its_doubt_on_the_disk_for_the_next_start() {
+    use liftbridge_partition::{Missing, clean_stop};
+
+    let directory = tempfile::tempdir().unwrap();
+    let volume = DiskVolume::new(directory.path());
+    let broker = start(&volume).await;
+    create(&broker, stream("orders")).await;
+    for _ in 0..8 {
+        publish_ok(&broker, "orders", 0, "hello").await;
+    }
+    let file = std::fs::read_dir(directory.path().join("journal")).unwrap().next().unwrap().unwrap().path();
+    let mut content = std::fs::read(&file).unwrap();
+    stop(broker).await;
+    content[4096] ^= 1;
+    std::fs::write(&file, content).unwrap();
+
+    let broker = start(&volume).await;
+    assert!(!file.exists());
+    assert_eq!(clean_stop::begin(&volume, liftbridge_types::SyncPolicy::Commit, None).unwrap(), Missing::OfAnyStream);
     stop(broker).await;
 }
 

@@ -49,6 +49,14 @@ impl Summary {
         Ok(())
     }
 
+    pub(super) fn is_in_use(&self) -> bool {
+        self.is_in_use
+    }
+
+    pub(super) fn add_damaged_journal_files(&mut self, count: usize) {
+        self.damaged_ranges += count;
+    }
+
     /// Counts a log that could not be read. The error is already reported.
     pub(super) fn add_unread(&mut self, log: &FoundLog) {
         self.unread_logs += 1;
@@ -74,7 +82,9 @@ impl Summary {
         let mut parts = vec![table(&COLUMNS, self.rows.iter().cloned())];
         parts.extend(self.details.iter().cloned());
         let mut result = match self.damaged_logs {
-            0 if self.unread_logs == 0 && self.logs_without_producers == 0 => "every checksum is right".to_owned(),
+            0 if self.damaged_ranges == 0 && self.unread_logs == 0 && self.logs_without_producers == 0 => {
+                "every checksum is right".to_owned()
+            }
             damaged => format!("damaged logs: {damaged}, damaged places: {}", self.damaged_ranges),
         };
         if self.unread_logs > 0 {
@@ -110,6 +120,14 @@ mod tests {
         assert_eq!(rows[1..3], ["(metadata) - 0..40 39 0 ok", "orders-eu 3 0..40 39 0 damaged places: 1"]);
         assert!(text.contains("partition 3 of stream `orders-eu`, in `d`") && text.contains("GOOD AGAIN AT"), "{text}");
         assert!(text.ends_with("2 logs, 78 records, 0 bytes: damaged logs: 1, damaged places: 1"), "{text}");
+    }
+
+    #[test]
+    fn a_damaged_journal_is_counted() {
+        let mut summary = Summary::default();
+        summary.add_damaged_journal_files(1);
+        let text = summary.text();
+        assert!(text.ends_with("damaged places: 1"), "{text}");
     }
 
     #[test]

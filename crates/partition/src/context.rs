@@ -77,6 +77,13 @@ impl PartitionContext {
         self.server.settler.journal().directory(&self.directory)
     }
 
+    /// Removes the partition's directory, and its messages from the journal.
+    pub(crate) fn remove_files(&self) -> std::io::Result<()> {
+        self.server.volume.remove_directory(&self.directory)?;
+        self.server.settler.on_log_removed(&self.directory);
+        Ok(())
+    }
+
     /// The key of its log among the logs known to this server.
     pub(crate) fn log_key(&self) -> LogKey {
         (self.stream_id, self.route.partition)

@@ -133,7 +133,7 @@ impl Turn<'_> {
         self.context.server.known_logs.doubted().forget(self.context.log_key());
         self.context.published_state.show_closed(RunState::Deleted, false);
         self.context.published_state.show_damage(&Damage::default());
-        if let Err(error) = self.context.server.volume.remove_directory(&self.context.directory) {
+        if let Err(error) = self.context.remove_files() {
             tracing::warn!(stream = %self.context.route.stream, partition = %self.context.route.partition, %error,
                 "could not remove the files of a deleted partition");
         }

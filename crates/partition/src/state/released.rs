@@ -45,7 +45,7 @@ impl Turn<'_> {
         self.context.published_state.show_closed(RunState::Released, false);
         self.context.published_state.show_damage(&Damage::default());
         self.context.published_state.show_ends(&LogEnds::default(), Default::default());
-        if let Err(error) = self.context.server.volume.remove_directory(&self.context.directory) {
+        if let Err(error) = self.context.remove_files() {
             tracing::warn!(stream = %self.context.route.stream, partition = %self.context.route.partition, %error,
                 "could not remove the files of a partition that moved to other servers: the next start tries again");
         }

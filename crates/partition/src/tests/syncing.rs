@@ -146,6 +146,20 @@ async fn the_messages_of_a_deleted_partition_leave_the_spare_files_of_the_ring()
 }
 
 #[tokio::test]
+async fn entries_that_could_not_be_written_back_leave_the_journal_with_their_deleted_partition() {
+    let volume = liftbridge_commitlog::FaultyVolume::new(1);
+    let node = Node::new(Arc::new(volume.clone()), |_| {});
+    node.host.allow_journal();
+    let partition = node.open(0);
+    partition.publish_and_wait("secret", AckPolicy::All).await.unwrap();
+    volume.fail_syncs(Some(std::io::ErrorKind::Other));
+    node.host.server.settler.erase_now();
+    volume.fail_syncs(None);
+    partition.delete().await;
+    until("the journal is erased", || volume.directory(JOURNAL_DIRECTORY).list().unwrap().is_empty()).await;
+}
+
+#[tokio::test]
 async fn the_partitions_of_one_request_share_one_round() {
     let volume = GatedVolume::default();
     let node = Node::new(Arc::new(volume.clone()), |config| config.log_workers = 1);

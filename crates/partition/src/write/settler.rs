@@ -1,5 +1,6 @@
 //! Looks after the journal on a thread of its own: syncs the files of its logs, settles it, and erases old messages.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -38,6 +39,8 @@ struct Plan {
     /// When all files of the journal are to be removed. `None` if it was not used since they last were.
     erase_at: Option<Duration>,
     has_parked_log: bool,
+    /// The directories of logs that were removed on purpose while they had entries.
+    removed_logs: BTreeSet<String>,
 }
 
 impl Settler {
@@ -71,6 +74,14 @@ impl Settler {
         self.job.journal.release(directory);
         self.job.plan.lock().has_parked_log = true;
         self.run_soon();
+    }
+
+    /// The log in `directory` was removed. Entries that could not be written back would wait for it for ever.
+    pub(crate) fn on_log_removed(&self, directory: &str) {
+        if self.job.journal.covers(directory) {
+            self.job.plan.lock().removed_logs.insert(directory.to_owned());
+            self.erase_soon();
+        }
     }
 
     /// Has all files of the journal removed, because they have deleted messages, or the disk needs their room.
@@ -121,7 +132,14 @@ impl Settling {
 
     fn erase(&self) {
         self.plan.lock().erase_at = None;
-        if let Err(error) = self.journal.settle() {
+        let removed_logs = std::mem::take(&mut self.plan.lock().removed_logs);
+        // Only settling finds out which logs are missing.
+        let mut settled = self.journal.settle();
+        if self.journal.give_up_missing(|directory| !removed_logs.contains(directory)) {
+            settled = self.journal.settle().and(settled);
+        }
+        if let Err(error) = settled {
+            self.plan.lock().removed_logs.extend(removed_logs);
             self.on_failure(&error);
         }
     }

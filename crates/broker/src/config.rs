@@ -66,6 +66,8 @@ pub struct BrokerConfig {
     pub subscriptions_max: usize,
     /// Threads that append and sync. This is also how many partitions can be written at the same time.
     pub log_workers: usize,
+    /// How many file descriptors are set aside for logs.
+    pub log_files_max: u64,
     /// When a log is synced beside its appends, and when by the journal.
     pub syncs: SyncRules,
     /// Threads that compact logs. This is also how many logs can be compacted at the same time.
@@ -126,6 +128,7 @@ impl BrokerConfig {
             read_bytes_max: 128 * 1024 * 1024,
             subscriptions_max: 65_536,
             log_workers: 16,
+            log_files_max: u64::MAX,
             syncs: SyncRules::default(),
             compactors: 1,
             scrub: Some(ScrubConfig::default()),
@@ -164,6 +167,7 @@ impl BrokerConfig {
             read_bytes_max: self.read_bytes_max,
             subscriptions_max: self.subscriptions_max,
             log_workers: self.log_workers,
+            log_files_max: self.log_files_max,
             syncs: self.syncs,
             compactors: self.compactors,
             scrub_bytes_per_second: self.scrub.unwrap_or_default().bytes_per_second,

@@ -21,7 +21,6 @@ use crate::host_config::HostConfig;
 use crate::housekeeping::{CompactionPass, ScrubPass};
 use crate::metrics::{Metrics, as_gauge};
 use crate::partition::Partition;
-use crate::platform::descriptor_limit;
 use crate::producers::{AgreedProducers, ProducerMemoryUse};
 use crate::replica::{LeaseChange, MetadataRequest};
 use crate::server_resources::ServerResources;
@@ -131,8 +130,7 @@ impl PartitionHost {
             workers: Arc::new(workers),
             journal_commit: Arc::default(),
             syncers,
-            // The connections may take the other half.
-            active: ActivePartitions::new(config.park_after, descriptor_limit() / 2),
+            active: ActivePartitions::new(config.park_after, config.log_files_max),
             compactors,
             scrubbers,
             scrub_rate,

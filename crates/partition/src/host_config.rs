@@ -44,6 +44,8 @@ pub struct HostConfig {
     pub subscriptions_max: usize,
     /// Threads that append and sync. As many partitions can be written at the same time.
     pub log_workers: usize,
+    /// How many file descriptors are set aside for logs.
+    pub log_files_max: u64,
     /// When a log is synced beside its appends, and when by the journal.
     pub syncs: SyncRules,
     /// Threads that compact logs. As many logs can be compacted at the same time.
@@ -79,6 +81,7 @@ impl HostConfig {
             producers: ProducerLimits::default(),
             subscriptions_max: 65_536,
             log_workers: 16,
+            log_files_max: u64::MAX,
             syncs: SyncRules::default(),
             compactors: 1,
             scrub_bytes_per_second: 16 * 1024 * 1024,

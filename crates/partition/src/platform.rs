@@ -10,15 +10,3 @@ pub(crate) fn lower_thread_priority() {
 /// Does nothing: outside of Linux, `setpriority` would slow down all threads of the server.
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn lower_thread_priority() {}
-
-/// How many files and sockets the process may have open.
-#[cfg(unix)]
-pub(crate) fn descriptor_limit() -> u64 {
-    rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX)
-}
-
-/// Other systems have no such limit.
-#[cfg(not(unix))]
-pub(crate) fn descriptor_limit() -> u64 {
-    u64::MAX
-}

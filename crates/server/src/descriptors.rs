@@ -25,6 +25,11 @@ pub(crate) fn grow_table(limit: Option<u64>) {
     let _ = rustix::io::fcntl_dupfd_cloexec(io::stderr(), last.try_into().unwrap_or_default());
 }
 
+/// The file descriptors that logs can count on. Connections may take the other half.
+pub(crate) fn share_of_logs(limit: Option<u64>) -> u64 {
+    limit.map_or(u64::MAX, |limit| limit / 2)
+}
+
 /// A table of this size takes half a MiB.
 const TABLE_ENTRIES: u64 = 65_536;
 /// The most HTTP connections without the HTTP API. That is plenty for health checks and metrics.

@@ -98,7 +98,9 @@ pub(crate) fn run(
         ConnectionShares::new(config.connections_max, config.http_api.is_some() || config.console.is_some(), limit);
     let shares = if config.kafka.is_some() { shares.with_kafka(limit) } else { shares };
     let shares = if config.schemas.listen.is_some() { shares.with_registry(limit) } else { shares };
-    let outcome = runtime.block_on(start_and_serve(Prepared { config, process, arguments, keys, shares }, supervisor));
+    let prepared =
+        Prepared { config, process, arguments, keys, shares, log_files_max: descriptors::share_of_logs(limit) };
+    let outcome = runtime.block_on(start_and_serve(prepared, supervisor));
     // The remaining tasks have no more work that matters to a client or another server.
     runtime.shutdown_timeout(FAST_GRACE);
     outcome
@@ -130,10 +132,11 @@ struct Prepared {
     arguments: Arguments,
     keys: KeyRing,
     shares: ConnectionShares,
+    log_files_max: u64,
 }
 
 async fn start_and_serve(prepared: Prepared, mut supervisor: Supervisor) -> Result<(), StartError> {
-    let Prepared { config, process, arguments, keys, shares } = prepared;
+    let Prepared { config, process, arguments, keys, shares, log_files_max } = prepared;
     supervisor.listen().map_err(StartError::Signals)?;
     let starting = systemd::begin();
     tokio::spawn(Arc::clone(&process.log).end_changes());
@@ -150,7 +153,8 @@ async fn start_and_serve(prepared: Prepared, mut supervisor: Supervisor) -> Resu
     let nats = NatsEndpoint::bind(&config, tls.clone(), shares.nats, peers.as_ref(), guard.gate.clone()).await?;
     let kafka = bind_kafka(&config, tls.clone(), shares.kafka).await?;
     let mut edges = Edges { server, http, registry, peers, nats, kafka, tls, guard };
-    let broker_config = BrokerConfig { keys, schemas, ..broker_config(&config, &edges.server, edges.peers.as_ref()) };
+    let broker_config =
+        BrokerConfig { keys, schemas, log_files_max, ..broker_config(&config, &edges.server, edges.peers.as_ref()) };
     let Some(broker) = start_broker(broker_config, &config, &mut lock, &mut edges, &mut supervisor).await? else {
         return Ok(());
     };

@@ -98,7 +98,14 @@ impl<'a> LogMaintenance<'a> {
 
     /// Notes the high watermark in the log.
     pub(crate) fn note_committed(&mut self) {
-        if let Err(error) = self.replica.open.log.note_committed(self.replica.role.high_watermark()) {
+        let high_watermark = self.replica.role.high_watermark();
+        let log = &mut self.replica.open.log;
+        let noted = if self.partition.host.active.has_spare_files() {
+            log.note_committed_and_keep_open(high_watermark)
+        } else {
+            log.note_committed(high_watermark)
+        };
+        if let Err(error) = noted {
             let route = self.partition.route();
             tracing::debug!(stream = %route.stream, partition = %route.partition, %error,
                 "could not note what is committed");

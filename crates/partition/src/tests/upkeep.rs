@@ -23,7 +23,7 @@ async fn thousands_of_idle_partitions_hold_no_file() {
     for partition in &partitions {
         partition.settle().await;
     }
-    assert_eq!(volume.open_files(), 1, "only the one that was used lately");
+    assert_eq!(volume.open_files(), 2, "only the log file and `committed-end` of the one that was used lately");
     node.advance(Duration::from_secs(20));
     partitions[3].settle().await;
     assert_eq!(volume.open_files(), 0);

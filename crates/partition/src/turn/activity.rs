@@ -8,6 +8,9 @@ use std::time::Duration;
 /// at most 100 a second.
 const IDLE_TIME_PER_PARTITION: Duration = Duration::from_millis(10);
 
+/// A log keeps a second file open only while each partition in use could have this many.
+const SPARE_FILES_FACTOR: u64 = 8;
+
 /// Counts the partitions of a server that are not parked.
 #[derive(Debug)]
 pub(crate) struct ActivePartitions {
@@ -20,6 +23,11 @@ pub(crate) struct ActivePartitions {
 impl ActivePartitions {
     pub(crate) fn new(park_after: Duration, files_max: u64) -> Arc<Self> {
         Arc::new(Self { count: AtomicU32::new(0), park_after, files_max })
+    }
+
+    /// Whether logs may keep more files open than they need.
+    pub(crate) fn has_spare_files(&self) -> bool {
+        u64::from(self.count.load(Ordering::Relaxed)) * SPARE_FILES_FACTOR <= self.files_max
     }
 
     /// The time without use after which a partition is parked. With a fixed time, a small load that is spread over

@@ -129,10 +129,10 @@ pub use liftbridge_groups::view::MemberView;
 pub use liftbridge_groups::{CopiedPosition, OutputIds};
 pub use liftbridge_metadata_raft::QueueOwner;
 pub use liftbridge_partition::{
-    AckRefusal, Acked, BatchDelivery, BatchRefusal, ChangeKeys, CheckedBatch, Classified, Copies, DamagedTier,
-    Delivery, Duplicate, ErrorClass, ErrorKind, EventTimes, GoOn, Isolation, KafkaRefusal, LeaseChange, MergeTerms,
-    MetadataUnavailable, NoMajority, PartitionLinks, PartitionMessage, PartitionRoute, PartitionStatus, PlannedRead,
-    ProducerLimits, ProducersQuery, ProducersReport, Publish, PublishError, PublishOutcome, PublishReply,
+    AckRefusal, Acked, BatchDelivery, BatchOrder, BatchRefusal, ChangeKeys, CheckedBatch, Classified, Copies,
+    DamagedTier, Delivery, Duplicate, ErrorClass, ErrorKind, EventTimes, GoOn, Isolation, KafkaRefusal, LeaseChange,
+    MergeTerms, MetadataUnavailable, NoMajority, PartitionLinks, PartitionMessage, PartitionRoute, PartitionStatus,
+    PlannedRead, ProducerLimits, ProducersQuery, ProducersReport, Publish, PublishError, PublishOutcome, PublishReply,
     QueuedOutcome, ReadAhead, ReadBatches, ReadClient, ReadFailure, ReadOutcome, Refusals, RefusedMessage, ReplyQueue,
     ServerShortage, StartPosition, StopPosition, StreamMetrics, StreamPolicy, SubscribeError, SubscriptionEnd,
     SwitchPhase, SyncRules, Writer, hand_over_together, record_bytes, record_copy, record_memory_bytes, topic_config,
@@ -175,7 +175,9 @@ pub use schemas::{ChangeSchemas, Checked, ChosenSubject, Decoding, SchemaChecker
 pub use simulation::{Probe, ReplicaProbe, is_removal, partition_directory};
 pub use start::{Start, check_data_directory};
 // The parts of a `Delivery`, for crates that do not depend on the commit log.
-pub use liftbridge_commitlog::{Batch, EncodedBatch, EncodedBatchError, Record, empty_means_null, kafka_producer_time};
+pub use liftbridge_commitlog::{
+    Batch, EncodedBatch, EncodedBatchError, Record, buffers, empty_means_null, kafka_producer_time,
+};
 // The messages between servers, for crates that do not depend on raft or replication.
 pub use liftbridge_metadata_raft::{
     BrokerLife, CONSUMER_GROUPS_LEVEL, Command, DecodeError, Heartbeat, HeartbeatAnswer, LogIndex,

@@ -19,6 +19,7 @@ mod metadata;
 mod moved_offsets;
 mod produce;
 mod produce_cost;
+mod produce_outcomes;
 mod produce_targets;
 mod quorum;
 mod quotas;

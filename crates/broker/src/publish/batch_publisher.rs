@@ -3,15 +3,15 @@
 //! Batches are not forwarded to another broker: the client sends them to the leader. What else listens on the subject
 //! of the partition gets the messages one by one, as with messages that are published one by one.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use liftbridge_auth::{Authorized, Owner};
 use liftbridge_commitlog::kafka::KafkaBatch;
-use liftbridge_commitlog::{BatchRole, EncodedBatch};
+use liftbridge_commitlog::{BatchRole, EncodedBatch, buffers};
 use liftbridge_partition::{
     BatchOrder, BatchRefusal, CheckedBatch, Handover, IfBadDelay, KafkaRefusal, Producer, Publish, PublishBatch,
-    PublishError, PublishOutcome, StreamPolicy, Writer, cost_bytes,
+    PublishError, PublishOutcome, PublishReply, StreamPolicy, Writer, cost_bytes,
 };
 use liftbridge_transactions::Grants;
 use liftbridge_types::{AckPolicy, Codec, Header, Message, Offset, Stamp};
@@ -35,7 +35,8 @@ pub struct BatchPublisher {
     ack_policy: AckPolicy,
     /// `None` for the server's own batches.
     sender: Option<Owner>,
-    order: BatchOrder,
+    /// The order of [`Self::publish`], from its first call on.
+    order: OnceLock<BatchOrder>,
     tells_others: bool,
     /// See [`Self::only_in_added_partitions`].
     only_checks: bool,
@@ -69,7 +70,7 @@ impl PublishCalls<'_> {
             target,
             ack_policy,
             sender,
-            order: BatchOrder::default(),
+            order: OnceLock::new(),
             tells_others: true,
             only_checks: false,
             grants: None,
@@ -87,11 +88,11 @@ impl BatchPublisher {
         let policy = self.policy();
         let delays = self.broker.publishing().delay_rules(&policy);
         let Some(checker) = self.checker() else {
-            return policy.check_batch(batch.into(), expected, delays, |_, _| {}).map(Checked::exempt);
+            return policy.check_batch(buffers::copy_of(&batch), expected, delays, |_, _| {}).map(Checked::exempt);
         };
         let bytes = EncodedBatch::bytes_to_check(&batch);
         let read = move |checker: &mut SchemaChecker, progress: &mut CheckProgress| {
-            policy.check_batch(batch.to_vec(), expected, delays, |index, content| {
+            policy.check_batch(buffers::copy_of(&batch), expected, delays, |index, content| {
                 checker.check_message(progress, index, content)
             })
         };
@@ -144,6 +145,19 @@ impl BatchPublisher {
         self.target.partition.replica().map(|replica| replica.status().log_start)
     }
 
+    /// The same publisher for another partition of its stream. The right to publish covers the whole stream.
+    ///
+    /// # Errors
+    /// When there is no such partition.
+    pub fn for_partition(self, partition: i32) -> Result<Self, PublishError> {
+        let target = self.broker.publishing().target(self.target.stream.name.as_str(), partition)?;
+        // The stream was deleted, and another one has its name.
+        if target.stream.id != self.target.stream.id {
+            return Err(PublishError::NotLeader);
+        }
+        Ok(Self { target, order: OnceLock::new(), ..self })
+    }
+
     /// The same publisher for batches that go to no other receiver on the subject.
     #[must_use]
     pub fn without_others(self) -> Self {
@@ -190,8 +204,25 @@ impl BatchPublisher {
         checked: Checked<CheckedBatch>,
         stamp: Option<Stamp>,
     ) -> Result<PublishedBatch, PublishError> {
+        let (reply, outcome) = PublishReply::one();
+        let order = self.order.get_or_init(BatchOrder::default);
+        let for_others = self.publish_with_reply(checked, stamp, Some(order), reply).await?;
+        Ok(PublishedBatch { outcome, for_others })
+    }
+
+    /// Like [`Self::publish`], for a caller that has its own reply and order. Returns [`PublishedBatch::for_others`].
+    ///
+    /// # Errors
+    /// As [`Self::publish`]. The reply gets an error, too.
+    pub async fn publish_with_reply(
+        &self,
+        checked: Checked<CheckedBatch>,
+        stamp: Option<Stamp>,
+        order: Option<&BatchOrder>,
+        reply: PublishReply,
+    ) -> Result<Option<EncodedBatch>, PublishError> {
         let checked = checked.into_inner();
-        let Self { broker, target, ack_policy, sender, order, tells_others, .. } = self;
+        let Self { broker, target, ack_policy, sender, tells_others, .. } = self;
         // If the stream was deleted since the last batch, the client looks up its name again: there may be a new one.
         let stream = broker.node.replicas.streams.get_by_id(target.stream.id).ok_or(PublishError::NotLeader)?;
         let target = &Target { stream, ..target.clone() };
@@ -217,20 +248,27 @@ impl BatchPublisher {
             (*tells_others && !is_transactional && !broker.node.others(target).are_none()).then(|| batch.clone());
         let permit =
             broker.node.replicas.host.admission().acquire_cost(sender.as_ref(), cost_bytes(batch.bytes())).await;
-        let (sender, outcome) = oneshot::channel();
-        // The client may be gone when the outcome is known.
-        let reply = order.reply(move |outcome| drop(sender.send(outcome)));
+        let reply = match order {
+            Some(order) => order.watch(reply),
+            None => reply,
+        };
         let partition = &target.partition;
         let owner = stamp.and_then(|_| self.sender.clone());
         broker.publishing().count_ignored_delays(checked.ignored_delay_count());
-        let batch =
-            PublishBatch { batch: checked, ack_policy: *ack_policy, stamp, owner, taken_over_at, order: order.clone() };
+        let batch = PublishBatch {
+            batch: checked,
+            ack_policy: *ack_policy,
+            stamp,
+            owner,
+            taken_over_at,
+            order: order.cloned(),
+        };
         let handover =
             partition.enter().replica(Purpose::Publish, &broker.node.member)?.publish_batch(batch, reply, permit);
         if handover == Handover::Held {
             broker.publishing().resume_for_held(Arc::clone(partition)).await;
         }
-        Ok(PublishedBatch { outcome, for_others })
+        Ok(for_others)
     }
 
     fn taken_over_at(&self) -> Option<Offset> {

@@ -1,11 +1,12 @@
 //! `Produce`: checks batches, hands them to their partitions, and answers when they are stored.
 
+use std::ops::Range;
 use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_broker::{
-    BatchPublisher, CheckedBatch, KafkaRefusal, PublishError, PublishOutcome, Writer, hand_over_together,
+    BatchOrder, BatchPublisher, CheckedBatch, KafkaRefusal, PublishError, PublishOutcome, Writer, hand_over_together,
 };
 use liftbridge_commitlog::kafka::{KafkaBatch, KafkaProducer, NO_TIME};
 use liftbridge_commitlog::{BatchRole, EncodedBatch, kafka_offset, kafka_time};
@@ -13,14 +14,15 @@ use liftbridge_gate::Delay;
 use liftbridge_kafka_codec::messages::produce::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, Request, Response, TopicProduceResponse,
 };
-use liftbridge_kafka_codec::{COPY_EPOCH, ErrorCode, RequestHeader};
+use liftbridge_kafka_codec::{COPY_EPOCH, ErrorCode, RequestHeader, Uuid};
 use liftbridge_types::{Codec, Offset, Stamp};
-use tokio::sync::oneshot;
+use smallvec::SmallVec;
 use tokio::task::consume_budget;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::Reply;
 use super::produce_cost::{ProduceCost, until};
+use super::produce_outcomes::AwaitedOutcomes;
 use super::produce_targets::{ProduceOptions, Target};
 use super::sequences::{Stored, TopicPartition};
 use crate::failure::{BadRecord, Failure};
@@ -37,7 +39,7 @@ const EXPLAINED_MAX: usize = 16;
 /// The batches for one partition, after their check.
 #[derive(Debug)]
 struct Checked {
-    batches: Vec<liftbridge_broker::Checked<CheckedBatch>>,
+    batches: SmallVec<[liftbridge_broker::Checked<CheckedBatch>; 1]>,
     /// What they count for the quota.
     bytes: usize,
 }
@@ -45,11 +47,24 @@ struct Checked {
 /// The batches for one partition, after they were handed over.
 #[derive(Debug)]
 struct Submitted {
-    outcomes: Vec<oneshot::Receiver<PublishOutcome>>,
+    /// Their numbers in the request's [`AwaitedOutcomes`].
+    numbers: Range<usize>,
     stored: Option<Stored>,
     role: BatchRole,
     append_time: Option<i64>,
     log_start: Option<Offset>,
+}
+
+/// One topic of a request, after its partitions were handed over or refused.
+struct SubmittedTopic {
+    name: String,
+    topic_id: Uuid,
+    partitions: Vec<SubmittedPartition>,
+}
+
+struct SubmittedPartition {
+    index: i32,
+    handed: Result<Submitted, Failure>,
 }
 
 pub(super) async fn produce(client: &mut Client, request: Request, header: RequestHeader) -> Reply {
@@ -64,19 +79,27 @@ async fn hand_over_all(client: &mut Client, request: Request, header: RequestHea
     let (mut partition_count, mut refused_count) = (0, 0);
     let options = &ProduceOptions::of(client, &request, header.version);
     let mut joined = options.joined_targets(client, &request, &mut cost).await.into_iter();
+    let mut awaited = AwaitedOutcomes::default();
     for topic in request.topic_data {
         consume_budget().await;
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
+        // After a refusal or a wait, the topic is admitted again, because the client may have lost its right.
+        let mut previous: Option<Target> = None;
         for partition in topic.partition_data {
             let records = partition.records.into_bytes();
             let topic_partition =
                 TopicPartition { topic: &topic.name, topic_id: topic.topic_id, partition: partition.index };
             let handing = async {
-                let target = match joined.next() {
-                    Some(target) => target?,
-                    None => options.target(client, topic_partition, &mut cost).await?,
+                let target = match (joined.next(), previous.take()) {
+                    (Some(target), _) => target?,
+                    (None, Some(previous)) => previous.for_partition(partition.index)?,
+                    (None, None) => options.target(client, topic_partition, &mut cost).await?,
                 };
-                hand_over(client, topic_partition, target, records.clone(), options, &mut cost).await
+                let submitted =
+                    hand_over(client, topic_partition, &target, records.clone(), options, &mut cost, &mut awaited)
+                        .await?;
+                previous = Some(target);
+                Ok(submitted)
             };
             let handed = handing.await.map_err(|failure| options.refusal(failure));
             if handed.is_err() {
@@ -85,68 +108,83 @@ async fn hand_over_all(client: &mut Client, request: Request, header: RequestHea
             refused_count += usize::from(handed.is_err());
             let shortened =
                 |failure: Failure| if refused_count > EXPLAINED_MAX { failure.code.into() } else { failure };
-            partitions.push((partition.index, handed.map_err(shortened)));
-            cost.maybe_yield().await;
+            partitions.push(SubmittedPartition { index: partition.index, handed: handed.map_err(shortened) });
+            if cost.maybe_yield().await {
+                previous = None;
+            }
         }
         partition_count += partitions.len();
-        topics.push((topic.name, topic.topic_id, partitions));
+        topics.push(SubmittedTopic { name: topic.name, topic_id: topic.topic_id, partitions });
     }
     let delays = [client.produced.settle(), client.requests.spend(1)];
     let throttle_time_ms = client.throttle(delays.into_iter().flatten().max_by_key(Delay::expected));
     let end = cost.end;
+    let memory_bytes = partition_count * size_of::<SubmittedPartition>() + awaited.memory_bytes();
     let response = async move {
-        let mut responses = Vec::with_capacity(topics.len());
-        // The last batch is usually the last to be stored. Waiting for it first, this task is woken only once.
-        for (name, topic_id, partitions) in topics.into_iter().rev() {
-            let mut partition_responses = Vec::with_capacity(partitions.len());
-            for (index, handed) in partitions.into_iter().rev() {
-                match acknowledged(handed, end).await {
-                    Ok(response) => partition_responses.push(PartitionProduceResponse { index, ..response }),
-                    Err(failure) if wants_response => partition_responses.push(refused(index, failure)),
-                    // A closed connection is the only way to tell such a producer that it needs new metadata.
-                    Err(failure) => {
-                        return Err(Closing::new("produce", format!("a batch with `acks=0` was refused: {failure}")));
-                    }
-                }
-            }
-            partition_responses.reverse();
-            responses.push(TopicProduceResponse { name, topic_id, partition_responses });
+        if !wants_response {
+            return close_if_refused(topics, awaited, end).await.map(|()| None);
         }
-        responses.reverse();
-        Ok(wants_response.then(|| header.response::<Request>(&Response { responses, throttle_time_ms })))
+        let mut outcomes = awaited.wait(end).await;
+        let responses = topics.into_iter().map(|topic| topic.into_response(&mut outcomes)).collect();
+        Ok(Some(header.response::<Request>(&Response { responses, throttle_time_ms })))
     };
-    Reply::Later(Box::pin(response), partition_count * size_of::<Result<Submitted, Failure>>())
+    Reply::Later(Box::pin(response), memory_bytes)
+}
+
+impl SubmittedTopic {
+    fn into_response(self, outcomes: &mut [Option<PublishOutcome>]) -> TopicProduceResponse {
+        let Self { name, topic_id, partitions } = self;
+        let answer = |SubmittedPartition { index, handed }| match acknowledged(handed, outcomes) {
+            Ok(response) => PartitionProduceResponse { index, ..response },
+            Err(failure) => refused(index, failure),
+        };
+        TopicProduceResponse { name, topic_id, partition_responses: partitions.into_iter().map(answer).collect() }
+    }
+}
+
+/// A closed connection is the only way to tell a producer with `acks=0` that it needs new metadata. So a refusal that
+/// is known already waits for no other partition.
+async fn close_if_refused(topics: Vec<SubmittedTopic>, awaited: AwaitedOutcomes, end: Instant) -> Result<(), Closing> {
+    let closing = |failure: Failure| Closing::new("produce", format!("a batch with `acks=0` was refused: {failure}"));
+    let partitions = topics.into_iter().flat_map(|topic| topic.partitions);
+    let handed: Result<Vec<Submitted>, Failure> = partitions.map(|partition| partition.handed).collect();
+    let submitted = handed.map_err(closing)?;
+    let mut outcomes = awaited.wait(end).await;
+    submitted.into_iter().try_for_each(|one| acknowledged(Ok(one), &mut outcomes).map(drop).map_err(closing))
 }
 
 async fn hand_over(
     client: &mut Client,
     topic_partition: TopicPartition<'_>,
-    Target { topic, publisher }: Target,
+    Target { topic, publisher }: &Target,
     records: Bytes,
     options: &ProduceOptions,
     cost: &mut ProduceCost,
+    awaited: &mut AwaitedOutcomes,
 ) -> Result<Submitted, Failure> {
-    let checker = BatchChecker { publisher: &publisher, now: kafka_time(client.broker().kafka().now()), options };
+    let checker = BatchChecker { publisher, now: kafka_time(client.broker().kafka().now()), options };
     let Checked { batches, bytes } = until(cost.end, pin!(checker.check(client, records, cost))).await?;
     cost.wait_for_quota(client, topic.as_str(), bytes).await?;
     let mut handed = Submitted {
-        outcomes: Vec::new(),
+        numbers: awaited.next_number()..awaited.next_number() + batches.len(),
         stored: None,
         role: BatchRole::Plain,
         append_time: publisher.policy().kafka_rules(Codec::None, checker.now).append_time,
         log_start: publisher.log_start(),
     };
+    let order = (batches.len() > 1).then(BatchOrder::default);
     for batch in batches {
         let stamp = stamp_of(client, topic_partition, batch.get().encoded(), options, &mut handed)?;
         let role = batch.get().encoded().role();
         handed.role = role;
+        let reply = awaited.next_reply();
         let publishing = pin!(async {
-            publisher.publish(batch, stamp).await.map_err(|error| match error {
+            publisher.publish_with_reply(batch, stamp, order.as_ref(), reply).await.map_err(|error| match error {
                 PublishError::Mirrored { .. } => writer_has_changed(error, role),
                 error => error.into(),
             })
         });
-        handed.outcomes.push(until(cost.end, publishing).await?.outcome);
+        until(cost.end, publishing).await?;
     }
     Ok(handed)
 }
@@ -197,7 +235,7 @@ struct BatchChecker<'a> {
 impl BatchChecker<'_> {
     /// A producer sends exactly one batch for a partition, and the bridge sends several.
     async fn check(&self, client: &mut Client, mut records: Bytes, cost: &mut ProduceCost) -> Result<Checked, Failure> {
-        let mut checked = Checked { batches: Vec::with_capacity(1), bytes: 0 };
+        let mut checked = Checked { batches: SmallVec::new(), bytes: 0 };
         loop {
             let batch = KafkaBatch::take_from(&mut records)?;
             // The batches of a partition pass together. The bridge would otherwise send the same ones for ever.
@@ -238,12 +276,14 @@ impl BatchChecker<'_> {
     }
 }
 
-async fn acknowledged(handed: Result<Submitted, Failure>, end: Instant) -> Result<PartitionProduceResponse, Failure> {
-    let Submitted { outcomes, stored, role, append_time, log_start } = handed?;
+fn acknowledged(
+    handed: Result<Submitted, Failure>,
+    outcomes: &mut [Option<PublishOutcome>],
+) -> Result<PartitionProduceResponse, Failure> {
+    let Submitted { numbers, stored, role, append_time, log_start } = handed?;
     let mut first = None;
-    for outcome in outcomes {
-        let outcome = timeout_at(end, outcome).await.map_err(|_| ErrorCode::REQUEST_TIMED_OUT)?;
-        let acked = outcome.unwrap_or(Err(PublishError::Closed)).map_err(|error| match error {
+    for outcome in &mut outcomes[numbers] {
+        let acked = outcome.take().ok_or(ErrorCode::REQUEST_TIMED_OUT)?.map_err(|error| match error {
             PublishError::Readonly { .. } => writer_has_changed(error, role),
             error => error.into(),
         })?;

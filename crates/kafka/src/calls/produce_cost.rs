@@ -109,12 +109,14 @@ impl ProduceCost {
         confirmed.map_err(|refusal| Failure::refused(Kind::Stream, &refusal))
     }
 
-    /// Lets other connections run from time to time.
-    pub(super) async fn maybe_yield(&mut self) {
-        if self.turn_began.elapsed() > TURN {
+    /// Lets other connections run from time to time. Returns whether it did, which is so after every longer wait.
+    pub(super) async fn maybe_yield(&mut self) -> bool {
+        let is_turn_over = self.turn_began.elapsed() > TURN;
+        if is_turn_over {
             tokio::task::yield_now().await;
             self.turn_began = Instant::now();
         }
+        is_turn_over
     }
 }
 

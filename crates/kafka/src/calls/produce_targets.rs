@@ -39,6 +39,13 @@ pub(super) struct Target {
     pub(super) publisher: BatchPublisher,
 }
 
+impl Target {
+    /// Another partition of the same topic, which is not resolved and admitted again.
+    pub(super) fn for_partition(self, partition: i32) -> Result<Self, Failure> {
+        Ok(Self { publisher: self.publisher.for_partition(partition)?, ..self })
+    }
+}
+
 impl ProduceOptions {
     pub(super) fn of(client: &Client, request: &Request, version: i16) -> Self {
         let grants = request.transactional_id.as_ref().and_then(|name| admit_name(client, name).ok());

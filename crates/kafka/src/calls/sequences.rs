@@ -43,6 +43,12 @@ impl Stored {
         self.0.store(true, Ordering::Relaxed);
     }
 
+    /// Its memory for the next batch, unless a response can still confirm it.
+    fn into_unused(mut self) -> Option<Self> {
+        *Arc::get_mut(&mut self.0)?.get_mut() = false;
+        Some(self)
+    }
+
     fn is_confirmed(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
@@ -55,10 +61,11 @@ impl Sequences {
             self.last.retain(|_, (_, stored)| !stored.is_confirmed());
             self.tidied_count = self.last.len();
         }
-        let stored = Stored::default();
         let key = self.last.hasher().hash_one(topic_partition);
-        let before = self.last.insert(key, (first.plus(count), stored.clone()));
-        let must_follow = before.is_some_and(|(next, stored)| next == first && !stored.is_confirmed());
+        let before = self.last.remove(&key);
+        let must_follow = before.as_ref().is_some_and(|(next, stored)| *next == first && !stored.is_confirmed());
+        let stored = before.and_then(|(_, stored)| stored.into_unused()).unwrap_or_default();
+        self.last.insert(key, (first.plus(count), stored.clone()));
         (Stamp { after: first.after.filter(|_| must_follow), ..first }, stored)
     }
 

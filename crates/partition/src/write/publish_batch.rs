@@ -9,7 +9,7 @@ use liftbridge_types::{AckPolicy, Offset, Stamp};
 
 use crate::transactions::Marker;
 use crate::write::policy::{CheckedBatch, Writer};
-use crate::write::publish_reply::{PublishOutcome, PublishReply};
+use crate::write::publish_reply::PublishReply;
 
 /// A batch to store as it is.
 #[derive(Debug)]
@@ -24,8 +24,8 @@ pub struct PublishBatch {
     pub owner: Option<Owner>,
     /// The end of the gap of the partition's last takeover, if its producer may go on without the messages lost there.
     pub taken_over_at: Option<Offset>,
-    /// The batches of which this is one.
-    pub order: BatchOrder,
+    /// The batches of which this is one. `None` if it depends on no other batch.
+    pub order: Option<BatchOrder>,
 }
 
 /// Keeps the order of batches that are published one after the other: once one of them is not stored, the partition
@@ -36,15 +36,15 @@ pub struct BatchOrder {
 }
 
 impl BatchOrder {
-    /// The reply for the next batch. `take` gets the outcome, from any thread, and must not block.
-    pub fn reply(&self, take: impl FnOnce(PublishOutcome) + Send + 'static) -> PublishReply {
+    /// Wraps the reply for the next batch, so that the order learns of a refusal.
+    pub fn watch(&self, reply: PublishReply) -> PublishReply {
         let order = self.clone();
         PublishReply::calling(move |outcome| {
             // The partition answers a batch that it refuses before it stores a later one.
             if outcome.is_err() {
                 order.is_broken.store(true, Ordering::Release);
             }
-            take(outcome);
+            reply.answer(outcome);
         })
     }
 
@@ -60,7 +60,7 @@ pub(crate) enum Records {
     /// Messages that were published one by one. The log may store others in the same batch.
     Gathered(BatchBuilder),
     /// A batch of its own.
-    Encoded(CheckedBatch, BatchOrder),
+    Encoded(CheckedBatch, Option<BatchOrder>),
     /// The end of a transaction.
     Marker(Marker),
 }
@@ -83,11 +83,11 @@ impl Records {
         }
     }
 
-    /// The order in which the log has to store them, if they are a batch of a client.
+    /// The order in which the log has to store them, if they are one of several batches of a client.
     pub(crate) fn order(&self) -> Option<&BatchOrder> {
         match self {
             Self::Gathered(_) | Self::Marker(_) => None,
-            Self::Encoded(_, order) => Some(order),
+            Self::Encoded(_, order) => order.as_ref(),
         }
     }
 

@@ -1,6 +1,7 @@
 //! The outcomes for one publisher that has many publishes under way. The publisher is woken once for many of them.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
@@ -20,8 +21,20 @@ pub struct QueuedOutcome {
 #[derive(Debug, Default)]
 struct QueuedReplies {
     outcomes: VecDeque<QueuedOutcome>,
-    /// The publisher to wake at the next outcome. Only set while there are none.
+    /// The publisher to wake once there are `awaited_count` outcomes. Only set while there are fewer.
     publisher: Option<Waker>,
+    awaited_count: usize,
+}
+
+impl QueuedReplies {
+    fn poll_count(&mut self, context: &Context<'_>, count: usize) -> Poll<()> {
+        if self.outcomes.len() >= count {
+            return Poll::Ready(());
+        }
+        self.publisher = Some(context.waker().clone());
+        self.awaited_count = count;
+        Poll::Pending
+    }
 }
 
 /// The queue of one publisher. It is cheap to clone, and all clones are the same queue. The publishes under way
@@ -46,7 +59,8 @@ impl ReplyQueue {
     pub(crate) fn push_all(&self, outcomes: impl Iterator<Item = QueuedOutcome>) {
         let mut waiting = self.0.lock();
         waiting.outcomes.extend(outcomes);
-        let publisher = waiting.publisher.take();
+        let has_enough = waiting.outcomes.len() >= waiting.awaited_count;
+        let publisher = waiting.publisher.take_if(|_| has_enough);
         drop(waiting);
         if let Some(publisher) = publisher {
             publisher.wake();
@@ -63,12 +77,17 @@ impl ReplyQueue {
     pub fn poll_take(&self, context: &mut Context<'_>, taken: &mut VecDeque<QueuedOutcome>) -> Poll<()> {
         debug_assert!(taken.is_empty(), "what was not looked at would come after what is newer");
         let mut waiting = self.0.lock();
-        if waiting.outcomes.is_empty() {
-            waiting.publisher = Some(context.waker().clone());
-            return Poll::Pending;
-        }
-        std::mem::swap(&mut waiting.outcomes, taken);
-        Poll::Ready(())
+        waiting.poll_count(context, 1).map(|()| std::mem::swap(&mut waiting.outcomes, taken))
+    }
+
+    /// Waits until the queue has `count` outcomes. Only the last of them wakes the caller.
+    pub async fn wait_for(&self, count: usize) {
+        poll_fn(|context| self.0.lock().poll_count(context, count)).await;
+    }
+
+    /// Takes the outcomes that are there now.
+    pub fn take(&self) -> VecDeque<QueuedOutcome> {
+        std::mem::take(&mut self.0.lock().outcomes)
     }
 }
 
@@ -87,6 +106,21 @@ mod tests {
         fn wake(self: Arc<Self>) {
             self.0.fetch_add(1, Ordering::SeqCst);
         }
+    }
+
+    #[test]
+    fn only_the_last_outcome_of_a_request_wakes_its_publisher() {
+        let queue = ReplyQueue::new();
+        let wakes = Arc::new(Wakes::default());
+        let waker = Waker::from(Arc::clone(&wakes));
+        let mut waiting = std::pin::pin!(queue.wait_for(3));
+        for ticket in [2, 0, 1] {
+            assert!(waiting.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+            drop(crate::PublishReply::queued(queue.clone(), ticket));
+        }
+        assert_eq!(wakes.0.load(Ordering::Relaxed), 1);
+        assert!(waiting.poll(&mut Context::from_waker(&waker)).is_ready());
+        assert_eq!(Vec::from_iter(queue.take().iter().map(|queued| queued.ticket)), [2, 0, 1]);
     }
 
     #[test]

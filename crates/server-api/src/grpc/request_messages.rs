@@ -9,6 +9,7 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf as _, Bytes};
 use futures_util::Stream;
 use hyper::body::Body as _;
+use liftbridge_broker::buffers;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
@@ -16,6 +17,10 @@ use crate::grpc::status;
 
 /// Each message starts with a flag and its length.
 pub(super) const PREFIX_BYTES: usize = 5;
+
+/// A reused buffer has its memory already, and a client is charged only for what it has sent. So a message gets such a
+/// buffer when this part of it has arrived.
+const ARRIVED_DIVISOR: usize = 4;
 
 /// The decoded messages of a call. An error is the last item.
 pub(super) struct RequestMessages<T> {
@@ -108,11 +113,23 @@ impl<T> RequestMessages<T> {
             self.frame = Bytes::new();
         }
         if !part.is_empty() {
-            // The system gives a page its memory only when it is written to.
-            self.begun.reserve_exact(missing);
+            self.make_room(part.len(), count);
             self.begun.extend_from_slice(&part);
         }
-        (part.len() == missing).then(|| std::mem::take(&mut self.begun).into())
+        (part.len() == missing).then(|| buffers::into_bytes(std::mem::take(&mut self.begun)))
+    }
+
+    /// Makes room for the next part of a message.
+    fn make_room(&mut self, part_bytes: usize, message_bytes: usize) {
+        let is_small = message_bytes < buffers::BUFFER_BYTES_MIN;
+        let first_bytes = if is_small { message_bytes } else { message_bytes / ARRIVED_DIVISOR };
+        if self.begun.len() + part_bytes <= first_bytes {
+            // The system gives a page its memory only when it is written to.
+            self.begun.reserve_exact(first_bytes - self.begun.len());
+        } else if self.begun.capacity() < message_bytes {
+            let arrived = std::mem::replace(&mut self.begun, buffers::with_capacity(message_bytes));
+            self.begun.extend_from_slice(&arrived);
+        }
     }
 }
 
@@ -159,6 +176,15 @@ mod tests {
             }
             assert!(messages.next().now_or_never().is_none());
             assert_eq!((messages.begun.capacity(), messages.frame.len()), (0, 0));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_large_message_is_whole_after_it_has_changed_its_buffer() {
+        let sent = Vec::from_iter((0..=250).cycle().take(200_000));
+        for size in [1000, 50_005, 150_000] {
+            let mut messages = RequestMessages { bytes_max: sent.len(), ..messages(frames(&framed(&sent), size)) };
+            assert!(messages.next().await.unwrap().unwrap() == sent, "frames of {size}");
         }
     }
 

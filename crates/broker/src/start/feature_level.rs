@@ -29,7 +29,10 @@ fn once_level_is_stored(replicas: &Arc<LocalReplicas>, level: u32, allow: fn(&Pa
             && let Some(replicas) = replicas.upgrade()
         {
             allow(&replicas.host);
-            tracing::info!(level, "upgrade is final: older releases refuse this data directory");
+            // One upgrade may pass both levels of the journal.
+            if level == JOURNAL_RING_LEVEL || replicas.member.metadata.state().feature_level() < JOURNAL_RING_LEVEL {
+                tracing::info!(level, "upgrade is final: older releases refuse this data directory");
+            }
         }
     });
 }

@@ -11,6 +11,8 @@ pub(super) enum Action {
     Sync,
     /// A sync begins, more is written, and the sync ends.
     SyncAcrossAppend,
+    /// The journal syncs the log's file, or is settled.
+    MaintainJournal,
     /// The log writes a checkpoint: up to where its files are good.
     Checkpoint,
     /// The log removes old segments.
@@ -27,6 +29,8 @@ pub(super) enum Action {
     LookUpTime,
     /// The leadership ends. Some uncommitted records are cut off, and a new leadership begins.
     Depose,
+    /// Several batches are synced but never committed, as on a replica whose leader is replaced. Then as `Depose`.
+    Diverge,
     /// The partition closes its files and caches, and goes on.
     Park,
     /// A clean stop and a new start.
@@ -60,10 +64,12 @@ const WRITING: &[Action] = &[
     Action::Publish,
     Action::Sync,
     Action::SyncAcrossAppend,
+    Action::MaintainJournal,
     Action::Checkpoint,
     Action::Clean,
     Action::Compact,
     Action::Depose,
+    Action::Diverge,
     Action::Park,
 ];
 
@@ -72,6 +78,7 @@ const ODDS: &[(u64, Action)] = &[
     (300, Action::Publish),
     (150, Action::Sync),
     (60, Action::SyncAcrossAppend),
+    (20, Action::MaintainJournal),
     (20, Action::Checkpoint),
     (20, Action::Clean),
     (60, Action::Compact),
@@ -80,6 +87,7 @@ const ODDS: &[(u64, Action)] = &[
     (80, Action::Follow),
     (20, Action::LookUpTime),
     (10, Action::Depose),
+    (20, Action::Diverge),
     (15, Action::Park),
     (15, Action::Restart),
     (10, Action::Kill),

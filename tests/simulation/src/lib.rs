@@ -24,4 +24,4 @@ mod world;
 
 pub use cluster::{run_cluster, run_federation};
 pub use run::{Failure, WorldKind, run};
-pub use summary::{ACKED, Summary};
+pub use summary::{ACKED, REUSED_FILES, Summary};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::summary::{ACKED, Summary};
+use super::summary::{ACKED, REUSED_FILES, Summary};
 use super::world::World;
 
 /// The kind of a simulated world.
@@ -68,6 +68,7 @@ pub fn run(seed: u64, steps: u64) -> Result<Summary, Failure> {
     }
     let counts = [
         (ACKED, world.acked_count() as u64),
+        (REUSED_FILES, world.reused_file_count()),
         ("openings", world.lives()),
         ("virtual seconds", world.virtual_time().as_secs()),
     ];

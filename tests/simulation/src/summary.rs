@@ -5,6 +5,8 @@ use std::fmt;
 
 /// The count of messages that were acknowledged under `ALL`.
 pub const ACKED: &str = "messages acknowledged under ALL";
+/// The count of files that a journal's ring has begun to overwrite.
+pub const REUSED_FILES: &str = "journal files reused";
 /// The count of steps, and of those that did nothing.
 pub(super) const STEPS: &str = "steps";
 pub(super) const IDLE: &str = "idle steps";

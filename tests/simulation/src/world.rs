@@ -2,13 +2,17 @@
 //! and passes the results to the checkers.
 
 mod accidents;
+mod journaling;
 mod reading;
 mod writing;
 
+use std::error::Error;
+use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_commitlog::{
-    Compaction, CompactionOptions, FaultyVolume, ForwardReader, LogOptions, RetentionLimits, SyncPolicy, Volume,
+    Compaction, CompactionOptions, FaultyVolume, ForwardReader, Journal, LogOptions, RecoveryReport, RetentionLimits,
+    SyncPolicy,
 };
 use liftbridge_dice::Dice;
 use liftbridge_types::{Codec, Compression, LeaderEpoch, Offset, Timestamp};
@@ -25,7 +29,7 @@ use super::trace::Trace;
 const OPENINGS_MAX: usize = 32;
 
 /// During an opening the power may fail after any of this many storage operations.
-const OPENING_OPERATIONS: u64 = 24;
+const OPENING_OPERATIONS: u64 = 40;
 /// The most nanoseconds by which the clock is set back: a little, or so far that it must have been wrong before.
 const CLOCK_STEP_MAX: u64 = 3_000_000_000;
 const CLOCK_STEP_FAR_MAX: u64 = 200_000_000_000;
@@ -46,6 +50,7 @@ pub(super) struct World {
     options: LogOptions,
     /// `None` only while it is being opened.
     partition: Option<Partition>,
+    journal: Option<Arc<Journal>>,
     subscriber: Option<ForwardReader>,
     /// A compaction that has begun.
     compaction: Option<Compaction>,
@@ -71,6 +76,7 @@ impl World {
             volume: FaultyVolume::new(dice.number()),
             options,
             partition: None,
+            journal: None,
             subscriber: None,
             compaction: None,
             model: Model::default(),
@@ -113,6 +119,11 @@ impl World {
         self.lives
     }
 
+    /// How often the journal has reused a file.
+    pub(super) fn reused_file_count(&self) -> u64 {
+        self.volume.rename_count("spare")
+    }
+
     /// The virtual time since the beginning.
     pub(super) fn virtual_time(&self) -> Duration {
         self.now.since(BEGINNING)
@@ -123,10 +134,12 @@ impl World {
             Action::Publish => self.publish(),
             Action::Sync => self.sync(),
             Action::SyncAcrossAppend => self.sync_across_append(),
+            Action::MaintainJournal => Ok(self.maintain_journal()),
             Action::Checkpoint => self.checkpoint(),
             Action::Clean => self.clean(),
             Action::Compact => self.compact(),
             Action::Depose => self.depose(),
+            Action::Diverge => self.diverge(),
             Action::Park => self.park(),
             Action::Read => self.read(),
             Action::ReadReverse => self.read_reverse(),
@@ -168,7 +181,7 @@ impl World {
             let epoch = LeaderEpoch::new(self.lives);
             let cut_power_after = self.dice.percent(10).then(|| self.dice.below(OPENING_OPERATIONS));
             self.volume.cut_power(cut_power_after);
-            match Partition::open(self.volume.directory(DIRECTORY), self.options, epoch) {
+            match self.open_files(epoch, &mut stop) {
                 Ok((partition, report)) => {
                     self.volume.cut_power(None);
                     let start = partition.log.log_start();
@@ -203,6 +216,20 @@ impl World {
             }
         }
         Err(format!("a log on a volume that works again does not open: {last}"))
+    }
+
+    fn open_files(
+        &mut self,
+        epoch: LeaderEpoch,
+        stop: &mut Stop,
+    ) -> Result<(Partition, RecoveryReport), Box<dyn Error>> {
+        let journal = self.open_journal()?;
+        // Entries stay only if the disk has failed. The log tries again, but a failed sync may take unsynced records.
+        if *stop == Stop::Killed && journal.covers(DIRECTORY) {
+            *stop = Stop::Failed;
+            self.forget_what_was_not_promised();
+        }
+        Ok(Partition::open(journal.directory(DIRECTORY), self.options, epoch)?)
     }
 
     fn mend_volume(&mut self) {

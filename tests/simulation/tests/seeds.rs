@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use liftbridge_simulation::{ACKED, Summary, run};
+use liftbridge_simulation::{ACKED, REUSED_FILES, Summary, run};
 
 /// Seeds that are tried on every run of the tests; `cargo xtask sim` tries any number of others.
 const SEEDS: u64 = 300;
@@ -23,7 +23,12 @@ fn check(seed: u64, steps: u64) -> Summary {
 
 #[test]
 fn no_seed_breaks_a_rule() {
-    let acked: u64 = (0..SEEDS).map(|seed| check(seed, STEPS).count(ACKED)).sum();
+    let mut acked = 0;
+    for seed in 0..SEEDS {
+        let summary = check(seed, STEPS);
+        assert!(summary.count(REUSED_FILES) > 0, "seed {seed} does not go round the journal's ring");
+        acked += summary.count(ACKED);
+    }
     assert!(acked > 1000, "the publishers get something done: {acked}");
 }
 
@@ -61,6 +66,7 @@ fn no_seed_of_a_cluster_breaks_a_rule() {
     sum.add(later);
     let reached = [
         (ACKED, 500),
+        (REUSED_FILES, 1000),
         ("messages forwarded", 500),
         ("messages from Kafka's clients", 30),
         ("duplicates", 200),

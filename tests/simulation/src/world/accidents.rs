@@ -87,6 +87,9 @@ impl World {
 
     /// Flips a bit of a durable batch.
     pub(super) fn flip_bit_in_log(&mut self) -> String {
+        if !self.empty_journal() {
+            return "the journal would put the bit back".to_owned();
+        }
         let storage = self.volume.directory(DIRECTORY);
         let flipped = rot::flip_in_log(&self.volume, &*storage, DIRECTORY, self.model.durable_end, &mut self.dice);
         match flipped {

@@ -63,8 +63,14 @@ impl World {
 
     /// Syncs the log.
     pub(super) fn sync(&mut self) -> Step {
-        let result = self.partition().log.sync();
+        let result = self.sync_log();
         self.after_sync(result)
+    }
+
+    fn sync_log(&mut self) -> Result<Offset, AppendError> {
+        let Some(pending) = self.partition().log.prepare_sync()? else { return Ok(self.partition().log.durable_end()) };
+        let outcome = self.run_sync(&pending);
+        self.partition().log.finish_sync(&pending, outcome)
     }
 
     /// Begins a sync, writes more, and ends the sync.
@@ -74,7 +80,7 @@ impl World {
             Ok(None) => return Ok("nothing to sync".to_owned()),
             Err(error) => return self.after_failure(&error),
         };
-        let outcome = pending.run();
+        let outcome = self.run_sync(&pending);
         let published = self.publish()?;
         if self.partition.is_none() {
             return Ok(format!("{published}, and no partition is left to take the sync back"));
@@ -202,6 +208,21 @@ impl World {
         let high_watermark = self.partition().high_watermark();
         self.watermark.on_told(high_watermark, self.trusted_end())?;
         Ok(format!("cut to {end}"))
+    }
+
+    /// Syncs batches without telling the leader, so that the following cut takes records that the journal has.
+    pub(super) fn diverge(&mut self) -> Step {
+        for _ in 0..=self.dice.below(4) {
+            let published = self.publish()?;
+            if self.partition.is_none() {
+                return Ok(published);
+            }
+            if let Err(error) = self.sync_log() {
+                return self.after_failure(&error);
+            }
+            self.note_durable_end();
+        }
+        self.depose()
     }
 
     /// Parks the partition: it closes its files and caches, and goes on.

@@ -7,7 +7,7 @@ use liftbridge_types::internal_streams::SCHEMAS;
 use super::World;
 use crate::cluster::excuse::Excuse;
 use crate::cluster::words::{PartitionKey, QUEUES, TRANSACTIONS};
-use crate::summary::{ACKED, IDLE, STEPS, Summary};
+use crate::summary::{ACKED, IDLE, REUSED_FILES, STEPS, Summary};
 
 impl World {
     pub(super) fn count(&self, name: &'static str) {
@@ -67,6 +67,7 @@ impl World {
             (ACKED, self.rules.acked.count() as u64),
             (IDLE, self.idle_steps.values().sum()),
             (STEPS, self.steps),
+            (REUSED_FILES, self.servers.values().map(|server| server.power.volume.rename_count("spare")).sum()),
             ("duplicates", self.rules.duplicates.count() as u64),
             ("leaderships", self.rules.leaders.count() as u64),
             ("partitions given up", self.given_up.len() as u64),

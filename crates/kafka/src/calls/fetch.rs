@@ -30,6 +30,8 @@ use crate::topic_ids::TopicRole;
 const RESPONSE_BYTES_MAX: usize = 50 * 1024 * 1024;
 /// The most bytes of one read.
 const READ_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// A response that has this many times as many bytes as it has room left ends at the first batch that does not fit.
+const NEARLY_FULL_FACTOR: usize = 8;
 const WAIT_MS_MAX: i32 = 5 * 60 * 1000;
 /// The longest wait of a response for the quota. Beyond it the response has no records, and says how long to wait.
 const QUOTA_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -384,6 +386,10 @@ impl Reading {
         }
         if gathered.bytes > 0 && bytes > self.room.min(gathered.room) {
             self.room = 0;
+            // Otherwise each further partition would be read from its file, most of them in vain.
+            if bytes > gathered.room && gathered.bytes >= NEARLY_FULL_FACTOR * gathered.room {
+                gathered.room = 0;
+            }
             return;
         }
         (self.next, self.room) = (end, self.room.saturating_sub(bytes));
@@ -466,6 +472,20 @@ mod tests {
         ];
         merge_repeated(&mut topics);
         assert_eq!(topics, [topic("a", &[(0, 3), (1, 5)]), topic("b", &[(0, 4)]), topic("a", &[(2, 6)])]);
+    }
+
+    #[test]
+    fn a_batch_that_does_not_fit_ends_only_a_response_that_is_nearly_full() {
+        let room_left_with = |bytes| {
+            let partition = FetchPartition { partition_max_bytes: 1000, ..Default::default() };
+            let mut gathered = Gathered { bytes, room: 50, ..Gathered::default() };
+            let mut writer = KafkaWriter::default();
+            writer.push((0, 0), (None, Some(b"value".as_slice())), std::iter::empty());
+            Reading::new(0, &partition, &Err(ErrorCode::NONE))
+                .add(writer.finish(0, 0, KafkaHead::default()), &mut gathered);
+            gathered.room
+        };
+        assert_eq!([100, 10_000].map(room_left_with), [50, 0]);
     }
 
     #[test]

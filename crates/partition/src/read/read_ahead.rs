@@ -26,6 +26,8 @@ use crate::threads::spawn_blocking;
 
 /// A client that takes longer for its next request gains little, and must not keep the memory.
 const AGE_MAX: Duration = Duration::from_secs(1);
+/// A job that takes longer delivers between its reads, because the client may not need the later ones.
+const DELIVERY_INTERVAL: Duration = Duration::from_millis(10);
 /// A read begins at an entry of the index, and covers whole blocks.
 const MARGIN_BYTES: u64 = 16 * 1024;
 
@@ -129,11 +131,7 @@ impl ReadAhead {
             tokio::spawn(drop_expired(Arc::downgrade(&self.0)));
         }
         drop(spawn_blocking(move || {
-            for (read, sender) in job.into_iter().filter(|(_, sender)| !sender.is_closed()) {
-                if let Some(found) = read.run(&server.read_budget) {
-                    drop(sender.try_send(found));
-                }
-            }
+            run_job(job, &server.read_budget);
             drop(permit);
         }));
     }
@@ -185,6 +183,20 @@ impl FileRead {
         let share = budget.share_if_roomy(self.owner.as_ref(), self.memory_bytes())?;
         let batches = self.view.reader(self.start).read(self.end, self.bytes_max).ok().filter(|it| !it.is_empty())?;
         Some(Found { share: share.grow_to(self.form().memory_for(&batches))?, batches })
+    }
+}
+
+/// A client that waits takes the reads in their order. So in reverse, those of one delivery wake it only once.
+fn run_job(job: Vec<(FileRead, mpsc::Sender<Found>)>, budget: &ReadBudget) {
+    let mut reads = job.into_iter().filter(|(_, sender)| !sender.is_closed()).peekable();
+    let mut ready = Vec::new();
+    let mut delivered_at = Instant::now();
+    while let Some((read, sender)) = reads.next() {
+        ready.extend(read.run(budget).map(|found| (found, sender)));
+        if reads.peek().is_none() || delivered_at.elapsed() >= DELIVERY_INTERVAL {
+            ready.drain(..).rev().for_each(|(found, sender)| drop(sender.try_send(found)));
+            delivered_at = Instant::now();
+        }
     }
 }
 

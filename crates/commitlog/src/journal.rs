@@ -209,10 +209,13 @@ impl Journal {
         stored::sync_directory(&*storage)?;
         let stored::Listing { in_use: sealed, spares } = stored::list(&*storage)?;
         let mut state = State::default();
+        let mut content = Vec::new();
         for number in &sealed {
-            let content = stored::read(&*storage, *number)?;
+            stored::read_into(&*storage, *number, &mut content)?;
             entry::entries(&content).for_each(|entry| state.covered.note_found(&entry, *number));
         }
+        // Settling needs as much memory again.
+        drop(content);
         let next = sealed.last().max(spares.last()).map_or(0, |last| last.saturating_add(1));
         let settle_bytes = options.settle_bytes.min(JournalOptions::SETTLE_BYTES_MAX);
         let journal = Arc::new(Self {

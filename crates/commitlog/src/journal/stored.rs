@@ -59,14 +59,23 @@ pub(super) fn list(storage: &dyn Storage) -> Result<Listing, LogError> {
 
 /// The content of a journal file. Empty if the file is gone.
 pub(super) fn read(storage: &dyn Storage, number: u64) -> Result<Bytes, LogError> {
-    let read = || {
+    let mut content = Vec::new();
+    read_into(storage, number, &mut content)?;
+    Ok(content.into())
+}
+
+/// The same with the memory of an earlier file. New memory would take longer than the read itself.
+pub(super) fn read_into(storage: &dyn Storage, number: u64, content: &mut Vec<u8>) -> Result<(), LogError> {
+    let mut read = || {
         let file = storage.open(&name(number))?;
         let bytes = Some(file.bytes()?).filter(|bytes| *bytes <= FILE_BYTES_MAX).and_then(|b| usize::try_from(b).ok());
-        let mut content = vec![0; bytes.ok_or_else(|| io::Error::other("it is larger than any journal"))?];
-        let count = file.read_at(&mut content, 0)?;
+        let bytes = bytes.ok_or_else(|| io::Error::other("it is larger than any journal"))?;
+        content.reserve_exact(bytes.saturating_sub(content.len()));
+        content.resize(bytes, 0);
+        let count = file.read_at(content, 0)?;
         content.truncate(count);
-        match entry::newer_version(&content) {
-            None => Ok(Bytes::from(content)),
+        match entry::newer_version(content) {
+            None => Ok(()),
             Some(version) => Err(io::Error::other(format!(
                 "it has format {version}, and this version reads up to format {RING_VERSION}: start the newer version \
                  that wrote it"
@@ -74,7 +83,10 @@ pub(super) fn read(storage: &dyn Storage, number: u64) -> Result<Bytes, LogError
         }
     };
     match read() {
-        Err(gone) if gone.kind() == io::ErrorKind::NotFound => Ok(Bytes::new()),
+        Err(gone) if gone.kind() == io::ErrorKind::NotFound => {
+            content.clear();
+            Ok(())
+        }
         read => read.map_err(|source| error("read", number, source)),
     }
 }
@@ -124,8 +136,10 @@ impl JournalContent {
     pub fn damaged_files(volume: &dyn Volume) -> Result<Vec<String>, LogError> {
         let storage = volume.directory(JOURNAL_DIRECTORY);
         let mut damaged = Vec::new();
+        let mut content = Vec::new();
         for number in list(&*storage)?.in_use {
-            if entry::is_damaged(&read(&*storage, number)?) {
+            read_into(&*storage, number, &mut content)?;
+            if entry::is_damaged(&content) {
                 damaged.push(path(number));
             }
         }

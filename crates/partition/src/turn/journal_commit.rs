@@ -53,7 +53,7 @@ impl JournalCommit {
 
     /// Syncs the journal for the partitions that wait, and tells them.
     pub(crate) fn commit_round(&self) {
-        let mut round = Round(std::mem::take(&mut self.0.lock().members).into_iter());
+        let mut round = Round(Vec::from_iter(self.0.lock().members.drain(..)).into_iter());
         let members = round.0.as_slice();
         let Some(host) = members.first().map(|first| Arc::clone(&first.partition.host)) else { return };
         let log_count = members.len();

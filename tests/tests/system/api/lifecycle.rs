@@ -108,7 +108,12 @@ async fn a_client_that_vanishes_leaves_nothing_behind() {
     create(&mut fixture.client, "left", 1).await;
     let follow =
         wire::SubscribeRequest { stop_position: wire::StopPosition::StopOnCancel.into(), ..subscribe("left", 0) };
-    let files = |server: &Server| std::fs::read_dir(format!("/proc/{}/fd", server.process_id())).unwrap().count();
+    // The partition opens `committed-end` a moment after its first message, whatever its readers do.
+    let files = |server: &Server| {
+        let open = std::fs::read_dir(format!("/proc/{}/fd", server.process_id())).unwrap();
+        open.filter(|file| !file.as_ref().unwrap().path().read_link().is_ok_and(|path| path.ends_with("committed-end")))
+            .count()
+    };
     publish_values(&mut fixture.client, "left", 0, &["a"]).await;
     let before = files(&fixture.server);
     for _ in 0..50 {

@@ -3,9 +3,9 @@
 mod summary;
 mod verdict;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use liftbridge_log_tools::{FoundLog, ToolError, Verdict, damaged_journal_files, verify};
+use liftbridge_log_tools::{FoundLog, LogName, ToolError, Verdict, damaged_journal_files, verify};
 
 use crate::commands::log::arguments::{DirectoryArgument, PartitionArgument};
 use crate::commands::log::shown::{OfLog, with_bar};
@@ -28,7 +28,13 @@ pub(super) fn run(arguments: &VerifyArguments, output: &mut Output) -> Result<()
         [log] if search.is_one_log()? => {
             let verdict = judge(log)?;
             output.result(&OfLog::new(log, &verdict), || verdict::text(&verdict))?;
-            verdict.damaged_ranges + if verdict.in_use { 0 } else { report_journal_damage(&log.directory)? }
+            if !verdict.in_use
+                && let Some(path) = report_journal_damage(&log.directory)?.pop()
+                && verdict.damaged_ranges == 0
+            {
+                return Err(Failure::Damaged { path, ranges: 1 });
+            }
+            verdict.damaged_ranges
         }
         logs => verify_all(&search.directory, logs, output)?,
     };
@@ -51,13 +57,16 @@ fn verify_all(directory: &Path, logs: &[FoundLog], output: &mut Output) -> Resul
         }
     }
     if !summary.is_in_use() {
-        summary.add_damaged_journal_files(report_journal_damage(directory)?);
+        // The named directory may be that of a stream. A partition leads to its data directory in any case.
+        let partition = logs.iter().find(|log| matches!(log.name, LogName::Partition { .. }));
+        let files = report_journal_damage(partition.map_or(directory, |log| &log.directory))?;
+        summary.add_damaged_journal_files(files.len());
     }
     summary.finish(output)
 }
 
-/// Returns the number of damaged files. No server may run, because it would overwrite them while they are read.
-fn report_journal_damage(directory: &Path) -> Result<usize, ToolError> {
+/// Returns the damaged files. No server may run, because it would overwrite them while they are read.
+fn report_journal_damage(directory: &Path) -> Result<Vec<PathBuf>, ToolError> {
     let files = damaged_journal_files(directory)?;
     for file in &files {
         failure::warn(&format!(
@@ -66,7 +75,7 @@ fn report_journal_damage(directory: &Path) -> Result<usize, ToolError> {
             file.display()
         ));
     }
-    Ok(files.len())
+    Ok(files)
 }
 
 fn judge(log: &FoundLog) -> Result<Verdict, ToolError> {

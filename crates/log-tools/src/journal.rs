@@ -43,7 +43,7 @@ pub(crate) fn with_entries(directory: &Path, storage: Arc<dyn Storage>) -> Resul
 /// partition in `directory` is changed, with the lock of its data directory.
 pub(crate) fn settle(directory: &Path) -> Result<(), ToolError> {
     let Some((data, path)) = place_of(directory) else { return Ok(()) };
-    if let Some(file) = damaged_journal_files(directory)?.pop() {
+    if let Some(file) = damaged_files(directory)?.pop() {
         return Err(ToolError::DamagedJournal(file));
     }
     let journal = Journal::open(Arc::new(DiskVolume::new(data)), JournalOptions::default())?;
@@ -55,15 +55,9 @@ pub(crate) fn settle(directory: &Path) -> Result<(), ToolError> {
     Ok(())
 }
 
-/// The damaged files in the journal of a data directory, or of the one that has the partition in `directory`.
-///
-/// # Errors
-/// When the journal cannot be read.
-pub fn damaged_journal_files(directory: &Path) -> Result<Vec<PathBuf>, ToolError> {
-    let data = place_of(directory).map_or_else(|| directory.to_owned(), |(data, _)| data);
-    if !data.join(JOURNAL_DIRECTORY).is_dir() {
-        return Ok(Vec::new());
-    }
+/// The damaged files in the journal of the partition in `directory`.
+pub(crate) fn damaged_files(directory: &Path) -> Result<Vec<PathBuf>, ToolError> {
+    let Some((data, _)) = place_of(directory) else { return Ok(Vec::new()) };
     Ok(JournalContent::damaged_files(&DiskVolume::new(&data))?.iter().map(|file| data.join(file)).collect())
 }
 

@@ -31,7 +31,6 @@ mod walk;
 
 pub use error::ToolError;
 pub use found_log::{FoundLog, LogName};
-pub use journal::damaged_journal_files;
 pub use keys::{KEY_VARIABLE, KeySources, VARIABLE_KEY_ID};
 pub use messages::{Messages, OpenedLog, Point, Selection};
 pub use opening::lock;
@@ -40,5 +39,5 @@ pub use repair::{LostRange, Repair, plan_repair, repair};
 pub use search::LogSearch;
 pub use stats::{Contents, Stats, count};
 pub use transactions::{TransactionCounts, Uncommitted};
-pub use verify::{DamagedRange, Verdict, verify};
+pub use verify::{DamagedRange, Verdict, damaged_journal_files, verify};
 pub use walk::Walk;

@@ -9,13 +9,15 @@ mod tests;
 mod verdict;
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use liftbridge_commitlog::Damage;
 use liftbridge_commitlog::scan::{LogFile, ScanItem};
 use liftbridge_types::Offset;
 
 use crate::error::ToolError;
+use crate::found_log::{FoundLog, LogName};
+use crate::journal;
 use crate::opening::{is_in_use, rehearse};
 use crate::progress::Progress;
 use crate::undisturbed::undisturbed;
@@ -24,6 +26,15 @@ pub use verdict::{DamagedRange, Verdict};
 /// Verifies the log in the directory `path`. Damage is no error: it is in the verdict.
 pub fn verify(path: &Path, progress: &dyn Fn(Progress)) -> Result<Verdict, ToolError> {
     undisturbed(path, || judge(path, progress), |verdict| verdict.damaged_ranges == 0)
+}
+
+/// The damaged files in the journal that the partitions among these logs share. Empty while a server runs, because it
+/// overwrites them while they are read.
+pub fn damaged_journal_files(logs: &[FoundLog]) -> Result<Vec<PathBuf>, ToolError> {
+    match logs.iter().find(|log| !matches!(log.name, LogName::Metadata | LogName::Unreadable { .. })) {
+        Some(log) if !is_in_use(&log.directory) => journal::damaged_files(&log.directory),
+        _ => Ok(Vec::new()),
+    }
 }
 
 fn judge(path: &Path, progress: &dyn Fn(Progress)) -> Result<Verdict, ToolError> {

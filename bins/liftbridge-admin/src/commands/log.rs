@@ -4,6 +4,7 @@
 mod arguments;
 mod dump;
 mod export;
+mod journal_damage;
 mod repair;
 mod shown;
 mod stats;

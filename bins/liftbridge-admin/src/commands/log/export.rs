@@ -16,6 +16,7 @@ use liftbridge_log_tools::{
 
 use crate::arguments::ConnectionArguments;
 use crate::commands::log::arguments::{DirectoryArgument, KeyArguments};
+use crate::commands::log::journal_damage;
 use crate::commands::log::unread::Unread;
 use crate::commands::publish::delivery::Delivery;
 use crate::failure::{self, Failure};
@@ -70,6 +71,7 @@ pub(super) async fn run(
         Some(stream) => arguments.publish(stream, &logs, &mut unread, connection, output).await?,
         None => arguments.write(&logs, &mut unread, output)?,
     }
+    journal_damage::check(&logs)?;
     unread.result()
 }
 

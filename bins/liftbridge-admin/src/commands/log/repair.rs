@@ -3,6 +3,7 @@
 use liftbridge_log_tools::{FoundLog, LogName, LostRange, Repair, lock, plan_repair, repair};
 
 use crate::commands::log::arguments::{DirectoryArgument, KeyArguments, PartitionArgument};
+use crate::commands::log::journal_damage;
 use crate::commands::log::shown::{OfLog, with_bar};
 use crate::commands::log::unread::Unread;
 use crate::confirmation::TerminalConfirmationArguments;
@@ -30,6 +31,7 @@ pub(crate) struct RepairArguments {
 pub(super) fn run(arguments: &RepairArguments, output: &mut Output) -> Result<(), Failure> {
     let (search, keys) = (arguments.directory.search(arguments.partition.partition), arguments.keys.sources());
     let logs = search.partitions()?;
+    journal_damage::check(&logs)?;
     // The lock is held until the repair is complete.
     let _lock = if arguments.write { lock(&search.directory)? } else { None };
     if arguments.write {

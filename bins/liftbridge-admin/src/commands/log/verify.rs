@@ -3,11 +3,10 @@
 mod summary;
 mod verdict;
 
-use std::path::{Path, PathBuf};
-
-use liftbridge_log_tools::{FoundLog, LogName, ToolError, Verdict, damaged_journal_files, verify};
+use liftbridge_log_tools::{FoundLog, ToolError, Verdict, verify};
 
 use crate::commands::log::arguments::{DirectoryArgument, PartitionArgument};
+use crate::commands::log::journal_damage;
 use crate::commands::log::shown::{OfLog, with_bar};
 use crate::failure::{self, Failure};
 use crate::output::Output;
@@ -28,15 +27,10 @@ pub(super) fn run(arguments: &VerifyArguments, output: &mut Output) -> Result<()
         [log] if search.is_one_log()? => {
             let verdict = judge(log)?;
             output.result(&OfLog::new(log, &verdict), || verdict::text(&verdict))?;
-            if !verdict.in_use
-                && let Some(path) = report_journal_damage(&log.directory)?.pop()
-                && verdict.damaged_ranges == 0
-            {
-                return Err(Failure::Damaged { path, ranges: 1 });
-            }
+            journal_damage::check(&logs)?;
             verdict.damaged_ranges
         }
-        logs => verify_all(&search.directory, logs, output)?,
+        logs => verify_all(logs, output)?,
     };
     match ranges {
         0 => Ok(()),
@@ -45,7 +39,7 @@ pub(super) fn run(arguments: &VerifyArguments, output: &mut Output) -> Result<()
 }
 
 /// Returns the number of damaged ranges. If one log cannot be read, the others are still verified.
-fn verify_all(directory: &Path, logs: &[FoundLog], output: &mut Output) -> Result<usize, Failure> {
+fn verify_all(logs: &[FoundLog], output: &mut Output) -> Result<usize, Failure> {
     let mut summary = Summary::default();
     for log in logs {
         match judge(log) {
@@ -56,26 +50,8 @@ fn verify_all(directory: &Path, logs: &[FoundLog], output: &mut Output) -> Resul
             }
         }
     }
-    if !summary.is_in_use() {
-        // The named directory may be that of a stream. A partition leads to its data directory in any case.
-        let partition = logs.iter().find(|log| matches!(log.name, LogName::Partition { .. }));
-        let files = report_journal_damage(partition.map_or(directory, |log| &log.directory))?;
-        summary.add_damaged_journal_files(files.len());
-    }
+    summary.add_damaged_journal_files(journal_damage::report(logs)?.len());
     summary.finish(output)
-}
-
-/// Returns the damaged files. No server may run, because it would overwrite them while they are read.
-fn report_journal_damage(directory: &Path) -> Result<Vec<PathBuf>, ToolError> {
-    let files = damaged_journal_files(directory)?;
-    for file in &files {
-        failure::warn(&format!(
-            "`{}` is damaged: if the machine has crashed, any log may lack its newest messages. The next start removes \
-             this file",
-            file.display()
-        ));
-    }
-    Ok(files)
 }
 
 fn judge(log: &FoundLog) -> Result<Verdict, ToolError> {

@@ -49,10 +49,6 @@ impl Summary {
         Ok(())
     }
 
-    pub(super) fn is_in_use(&self) -> bool {
-        self.is_in_use
-    }
-
     pub(super) fn add_damaged_journal_files(&mut self, count: usize) {
         self.damaged_ranges += count;
     }

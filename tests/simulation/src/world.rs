@@ -98,7 +98,7 @@ impl World {
             self.trace.tell(format!("{step} {opened}"));
         }
         self.now = self.now.plus(Duration::from_micros(1 + self.dice.below(1000)));
-        let action = Action::roll(&mut self.dice);
+        let action = self.action_towards_reuse(step).unwrap_or_else(|| Action::roll(&mut self.dice));
         let told = self.act(action)?;
         self.trace.tell(format!("{step} {action:?}: {told}"));
         Ok(())

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use liftbridge_commitlog::{Journal, JournalOptions, LogError, PendingSync};
 
 use super::World;
+use crate::action::Action;
 use crate::partition::DIRECTORY;
 
 /// The header of a file takes one block, and so does a small round.
@@ -13,7 +14,16 @@ const BLOCK_BYTES: u64 = 4096;
 /// The other syncs are of the log's own file, as large ones are in a server.
 const JOURNALED_PERCENT: u64 = 85;
 
+/// Most runs have reused a file of the ring long before this step.
+const FIRST_REUSE_STEP: u64 = 200;
+
 impl World {
+    /// Each restart empties the ring. If accidents have kept a run from reusing a file, they pause until it has.
+    pub(super) fn action_towards_reuse(&mut self, step: u64) -> Option<Action> {
+        let actions = [Action::FreeDisk, Action::Publish, Action::Sync];
+        (step >= FIRST_REUSE_STEP && self.reused_file_count() == 0).then(|| actions[self.dice.index(actions.len())])
+    }
+
     /// Opens the journal of a new process, which writes back the entries of the last one.
     pub(super) fn open_journal(&mut self) -> Result<Arc<Journal>, LogError> {
         self.journal = None;

@@ -10,6 +10,17 @@ use liftbridge_metadata_raft::QueueOwner;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+/// A change that the cluster has made without a request.
+#[derive(Clone, Copy, Debug)]
+pub struct Decision<'a> {
+    /// Its name in the audit log.
+    pub call: &'static str,
+    /// Why it was made.
+    pub reason: &'a str,
+    /// What has changed.
+    pub outcome: &'a str,
+}
+
 /// The part of a server that decides by the agreed state.
 pub trait AccessFollower: Send + Sync {
     /// The state has changed. When this returns, every new decision uses it.
@@ -17,6 +28,9 @@ pub trait AccessFollower: Send + Sync {
 
     /// What the server decides by.
     fn access_status(&self) -> AccessStatus;
+
+    /// Writes a decision of the cluster to the audit log.
+    fn record_decision(&self, decision: Decision<'_>);
 
     /// Whether a client may read the schemas of a subject now.
     fn may_read_subject(&self, client: &Identity, subject: &str) -> bool;

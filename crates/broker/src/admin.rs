@@ -2,6 +2,7 @@
 
 mod administration;
 mod awaited_records;
+mod control_moves;
 mod describe;
 mod describe_cluster;
 mod elect_leader;
@@ -13,14 +14,18 @@ mod link_metrics;
 mod master_keys;
 mod measure;
 mod metrics;
+mod move_metrics;
+mod move_progress;
 mod move_replicas;
 mod operations;
 mod partition_trouble;
+mod placement_troubles;
 mod prefer_leader;
 mod producer_names;
 mod queue_metrics;
 mod report;
 mod schema_metrics;
+mod settling;
 mod storage_troubles;
 mod stream_sizes;
 mod transactions;
@@ -33,13 +38,17 @@ pub use administration::{
     StorageTroubles, TroubledPage, TroubledPartition, TroubledReplica,
 };
 pub use awaited_records::AwaitedRecords;
+pub use control_moves::{BalancingStatus, CancelMoves, SetBalancing};
 pub use group_positions::{PartitionLag, SeekGroup};
 pub use master_keys::{ChangeKeysError, KeysReport};
+pub use move_progress::{MoveProgress, MovesReport};
 pub use move_replicas::ReplicaMove;
 pub use operations::{
     DescribedServer, DescribedServers, FinalizeUpgrade, OperationError, SetMaintenance, UpgradeState,
 };
+pub use placement_troubles::{PlacementTrouble, PlacementTroubleKind};
 pub use producer_names::ReleaseNames;
 pub use report::Reported;
+pub use settling::DrainProgress;
 pub use stream_sizes::StreamSize;
 pub use transactions::HoldingTransaction;

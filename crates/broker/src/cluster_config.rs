@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_metadata_raft::{CLUSTER_LEVEL, FEATURE_LEVEL, SESSION_TIMEOUT_MAX};
+use liftbridge_metadata_raft::{CLUSTER_LEVEL, FEATURE_LEVEL, SESSION_TIMEOUT_MAX, VoterSettings};
 use liftbridge_types::BrokerId;
 
 use crate::peers::{NoPeers, Peers};
@@ -55,8 +55,16 @@ pub struct ClusterConfig {
     /// How long the controller waits for a heartbeat of this broker before it fences it, at most
     /// [`SESSION_TIMEOUT_MAX`]. Each broker has its own timeout.
     pub session_timeout: Duration,
-    /// How many servers vote on the metadata; `None` = all.
+    /// The most servers that vote on the metadata; `None` = no limit.
     pub voters_max: Option<usize>,
+    /// How many servers should vote; `None` = as many as the limit, or else five in a new cluster.
+    pub voters: Option<usize>,
+    /// How long a write or sync may take before the disk counts as hung; zero = the disk is not watched.
+    pub disk_timeout: Duration,
+    /// How long a server must be down before automatic balancing replaces its replicas.
+    pub balancing_delay: Duration,
+    /// Replicas leave a disk of which more than this share is in use.
+    pub disk_percent_max: u8,
     /// How long a replica may lag behind and still count as in sync.
     pub replica_lag_max: Duration,
     /// Whether a partition that lost all in-sync replicas gets a leader that may lack committed records.
@@ -66,6 +74,10 @@ pub struct ClusterConfig {
 }
 
 impl ClusterConfig {
+    pub(crate) fn voter_settings(&self) -> VoterSettings {
+        VoterSettings { wanted: self.voters, max: self.voters_max }
+    }
+
     /// How long this broker relies on an answered heartbeat: never longer than the controller waits for a new one.
     pub(crate) fn session_timeout(&self) -> Duration {
         self.session_timeout.min(SESSION_TIMEOUT_MAX)
@@ -91,6 +103,10 @@ impl Default for ClusterConfig {
             rack: None,
             session_timeout: Duration::from_secs(2),
             voters_max: None,
+            voters: None,
+            disk_timeout: Duration::from_secs(5),
+            balancing_delay: Duration::from_secs(15 * 60),
+            disk_percent_max: 85,
             replica_lag_max: Duration::from_secs(15),
             unclean_elections: false,
             holds_feature_level: false,

@@ -16,13 +16,16 @@
 //! A stopping server announces its stop in the metadata, so it gets no new leaderships. It moves its own in steps
 //! (`broker/follow/stepwise_handover`), and then fences itself. One deadline in `server/process/stop` bounds all of it.
 
+mod entries;
 mod follow_metadata;
 mod full_disk;
 mod handover;
 mod heartbeats;
 mod metadata_requests;
 mod paused_replicas;
+mod running_copies;
 mod scrub_rounds;
+mod slow_disk;
 mod stepwise_handover;
 
 pub(crate) use follow_metadata::MetadataFollower;
@@ -32,4 +35,5 @@ pub(crate) use heartbeats::send_heartbeats;
 pub(crate) use metadata_requests::carry_out_requests;
 pub(crate) use paused_replicas::complete_paused;
 pub(crate) use scrub_rounds::scrub_in_rounds;
+pub(crate) use slow_disk::check_disk_speed;
 pub use stepwise_handover::TransferPace;

@@ -9,10 +9,12 @@
 //! |---|---|
 //! | `rules` | what a server decides as a member of its cluster: leases, proposals, committed changes; no I/O |
 //! | `peers`, `external_subscribers`, `link_service` | the ports to other servers, to NATS, and to links |
+//! | `disk_watch` | the operations on the disk that have not returned, its speed and its space |
 //! | `cluster` | agreement on the metadata, and this server's role in the cluster |
 //! | `streams` | which streams exist, where their partitions are, and what waits for them |
 //! | `coordinators`, `group_state`, `queue_state` | the machines of the internal streams; the members of groups; queues at work |
 //! | `schema_state` | the copy of the registry, and compiled schemas |
+//! | `balancing_state` | the settings of balancing, and how long each server has been away |
 //! | `node`, `broker` | the parts of one running broker, and the handle on them |
 //! | `changes` | creates, alters, pauses, resumes and deletes streams |
 //! | `schemas` | the registry, and the checks of messages; it reads and writes `__schemas` like a client |
@@ -28,6 +30,7 @@
 //! | `links` | what links to other clusters need: agreed state, positions of groups, questions to other servers |
 //! | `archive` | uploads to an object store, backups, restores and imports |
 //! | `admin` | descriptions, troubles, metrics, moves of replicas and leaders |
+//! | `balancing` | heals and balances the cluster without an operator |
 //! | `inbox` | answers the other servers |
 //! | `start` | from a data directory to a running server, and back to a stopped one |
 //! | `simulation` | what the simulator looks at and breaks |
@@ -45,6 +48,8 @@ mod access_follower;
 mod admin;
 mod archive;
 mod archive_access;
+mod balancing;
+mod balancing_state;
 mod broker;
 mod changes;
 mod cluster;
@@ -52,6 +57,7 @@ mod cluster_config;
 mod config;
 mod coordinators;
 mod directories;
+mod disk_watch;
 mod errors;
 mod external_subscribers;
 mod follow;
@@ -82,14 +88,16 @@ pub mod testing;
 mod transactions;
 
 pub use access::ChangeAccessError;
-pub use access_follower::{AccessFollower, AccessStatus, Principal};
+pub use access_follower::{AccessFollower, AccessStatus, Decision, Principal};
 pub use admin::{
-    AwaitedRecords, ChangeKeysError, ClusterDescription, DescribedServer, DescribedServers, ExplainedFollower,
-    ExplainedLog, ExplainedReplica, FinalizeUpgrade, HoldingTransaction, KeysReport, MemberDescription,
-    MemberRegistration, MemberState, Obstacle, OperationError, PartitionCounts, PartitionExplanation, PartitionLag,
-    PartitionTrouble, ReleaseNames, RemoveMember, ReplicaMove, ReplicaStorage, Reported, SeekGroup, SetMaintenance,
-    StorageTroubles, StreamSize, TroubledPage, TroubledPartition, TroubledReplica, UpgradeState,
+    AwaitedRecords, ChangeKeysError, ClusterDescription, DescribedServer, DescribedServers, DrainProgress,
+    ExplainedFollower, ExplainedLog, ExplainedReplica, FinalizeUpgrade, HoldingTransaction, KeysReport,
+    MemberDescription, MemberRegistration, MemberState, MoveProgress, MovesReport, Obstacle, OperationError,
+    PartitionCounts, PartitionExplanation, PartitionLag, PartitionTrouble, ReleaseNames, RemoveMember, ReplicaMove,
+    ReplicaStorage, Reported, SeekGroup, SetMaintenance, StorageTroubles, StreamSize, TroubledPage, TroubledPartition,
+    TroubledReplica, UpgradeState,
 };
+pub use admin::{BalancingStatus, CancelMoves, PlacementTrouble, PlacementTroubleKind, SetBalancing};
 pub use archive::{
     ArchiveStatus, Backup, BeginImport, ChangeArchive, ImportBatches, LaggingPartition, Restore, RestoreMode, Restored,
     RestoredStream,
@@ -128,14 +136,16 @@ pub use liftbridge_groups::members::{
 pub use liftbridge_groups::view::MemberView;
 pub use liftbridge_groups::{CopiedPosition, OutputIds};
 pub use liftbridge_metadata_raft::QueueOwner;
+pub use liftbridge_metadata_raft::{BALANCING_LEVEL, Balancing, Disk, DiskSpeed, Move, MoveReason, MoveStage};
 pub use liftbridge_partition::{
     AckRefusal, Acked, BatchDelivery, BatchOrder, BatchRefusal, ChangeKeys, CheckedBatch, Classified, Copies,
-    DamagedTier, Delivery, Duplicate, ErrorClass, ErrorKind, EventTimes, GoOn, Isolation, KafkaRefusal, LeaseChange,
-    MergeTerms, MetadataUnavailable, NoMajority, PartitionLinks, PartitionMessage, PartitionRoute, PartitionStatus,
-    PlannedRead, ProducerLimits, ProducersQuery, ProducersReport, Publish, PublishError, PublishOutcome, PublishReply,
-    QueuedOutcome, ReadAhead, ReadBatches, ReadClient, ReadFailure, ReadOutcome, Refusals, RefusedMessage, ReplyQueue,
-    ServerShortage, StartPosition, StopPosition, StreamMetrics, StreamPolicy, SubscribeError, SubscriptionEnd,
-    SwitchPhase, SyncRules, Writer, hand_over_together, record_bytes, record_copy, record_memory_bytes, topic_config,
+    CopyRates, DamagedTier, Delivery, Duplicate, ErrorClass, ErrorKind, EventTimes, GoOn, Isolation, KafkaRefusal,
+    LeaseChange, MergeTerms, MetadataUnavailable, MoveTraffic, NewReplica, NoMajority, PartitionLinks,
+    PartitionMessage, PartitionRoute, PartitionStatus, PlannedRead, ProducerLimits, ProducersQuery, ProducersReport,
+    Publish, PublishError, PublishOutcome, PublishReply, QueuedOutcome, ReadAhead, ReadBatches, ReadClient,
+    ReadFailure, ReadOutcome, Refusals, RefusedMessage, ReplyQueue, ServerShortage, StartPosition, StopPosition,
+    StreamMetrics, StreamPolicy, SubscribeError, SubscriptionEnd, SwitchPhase, SyncRules, Writer, hand_over_together,
+    record_bytes, record_copy, record_memory_bytes, topic_config,
 };
 pub use link_service::{DegradedLink, FailoverReadiness, FirstStream, LinkService, MirroredStream};
 pub use links::{
@@ -162,7 +172,8 @@ pub use read::{
 };
 pub use reports::{
     CommittedOffsets, CommittedRanges, GroupLag, GroupName, GroupStream, KafkaGroupSize, KeptGroup, PartitionUse,
-    RATE_INTERVAL, RELEASE, ReportTopic, ServerReport, ShownSetting, StreamDetails, StreamUse, TrafficRates,
+    RATE_INTERVAL, RELEASE, ReplicaSizes, ReportTopic, ServerReport, ShownSetting, StreamDetails, StreamUse,
+    TrafficRates,
 };
 pub use requests::{
     AddPartitions, AlterStream, AppendBatches, BrokerDescription, CreateStream, DeleteStream, ElectLeader, GroupReader,
@@ -180,7 +191,7 @@ pub use liftbridge_commitlog::{
 };
 // The messages between servers, for crates that do not depend on raft or replication.
 pub use liftbridge_metadata_raft::{
-    BrokerLife, CONSUMER_GROUPS_LEVEL, Command, DecodeError, Heartbeat, HeartbeatAnswer, LogIndex,
+    BrokerLife, CONSUMER_GROUPS_LEVEL, Command, DecodeError, DiskSpace, Heartbeat, HeartbeatAnswer, LogIndex,
     PARTITIONS_PER_STREAM_MAX, QUEUES_LEVEL, RaftProgress, Rejection, RemoveBroker, SESSION_TIMEOUT_MAX,
     TRANSACTIONS_LEVEL,
 };

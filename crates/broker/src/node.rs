@@ -19,6 +19,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
 use crate::access_follower::AccessNotifier;
+use crate::balancing_state::BalancingState;
 use crate::cluster::ClusterMember;
 use crate::config::{GroupTimeouts, KeySource};
 use crate::coordinators::Coordinators;
@@ -77,6 +78,7 @@ pub(crate) struct Node {
     /// Subscribers outside this cluster's streams, such as those of a NATS network; unset if there are none.
     pub(crate) external: OnceLock<Arc<dyn ExternalSubscribers>>,
     pub(crate) coordinators: Coordinators,
+    pub(crate) balancing: BalancingState,
     pub(crate) group_timeouts: GroupTimeouts,
     /// The state of the consumer groups that this broker coordinates.
     pub(crate) member_sessions: MemberSessions,

@@ -12,7 +12,7 @@ use std::time::Duration;
 use liftbridge_groups::cursors::GroupPartition;
 use liftbridge_groups::view::MemberView;
 use liftbridge_metadata_raft::RaftProgress;
-use liftbridge_partition::PartitionStatus;
+use liftbridge_partition::{MoveTraffic, PartitionStatus};
 use liftbridge_queues::Totals;
 use liftbridge_types::{BrokerIncarnation, GroupId, Offset, PartitionId, StreamId, StreamName};
 
@@ -34,6 +34,10 @@ pub enum ReportTopic {
     Group(GroupName),
     /// The server's settings.
     Settings,
+    /// The sizes of the partitions that it leads.
+    Sizes,
+    /// The sizes of its replicas of the partitions that move, and what it sends for them.
+    Moves,
 }
 
 /// Names a group. Kafka's clients and Liftbridge's can each have one with the same id.
@@ -82,7 +86,14 @@ pub struct ServerReport {
     pub group: Option<KeptGroup>,
     /// Its settings. Empty for an older release.
     pub settings: Vec<ShownSetting>,
+    /// The sizes of some of its replicas. Empty for an older release.
+    pub sizes: ReplicaSizes,
+    /// What it sends to the replicas that moves add.
+    pub move_traffic: MoveTraffic,
 }
+
+/// The bytes in logs on one server. A log that is not open has no entry.
+pub type ReplicaSizes = BTreeMap<(StreamId, PartitionId), u64>;
 
 /// What one server knows of a stream.
 #[derive(Clone, Debug, Default, PartialEq)]

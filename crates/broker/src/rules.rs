@@ -2,11 +2,15 @@
 //! committed change means. These rules use no clock, task or file.
 
 mod committed_changes;
+mod disk_speed;
+mod healing;
 mod proposing;
 mod registering;
 mod session;
 
 pub(crate) use committed_changes::{AllStreams, CommittedChanges, Work};
+pub(crate) use disk_speed::{CHECKS_PER_TIMEOUT, DiskCheck, DiskHistory};
+pub(crate) use healing::{DuePlan, Healing};
 pub(crate) use proposing::{AfterAttempt, Attempts, Proposer, no_controller, proposer};
 pub(crate) use registering::{Registration, RegistrationStep};
 pub(crate) use session::{REMOVED, Session, SessionChange};

@@ -10,6 +10,7 @@ use liftbridge_types::{BrokerIncarnation, LeaderEpoch, Offset, PartitionId, Stre
 use crate::broker::Broker;
 use crate::config::BrokerConfig;
 use crate::directories;
+use crate::disk_watch::{DiskOperation, OpenOperation};
 use crate::errors::StartError;
 use crate::node::Node;
 use crate::rules::REMOVED;
@@ -56,6 +57,11 @@ impl Probe {
     /// Lets the partitions do the work that is queued or due. Returns those that had a turn.
     pub fn work(&self) -> Vec<Arc<Partition>> {
         self.0.replicas.host.work()
+    }
+
+    /// Shows the disk watch a sync that returns when the result is dropped.
+    pub fn begin_sync(&self) -> OpenOperation {
+        self.0.member.disk.begin(DiskOperation::Sync)
     }
 
     /// Whether it takes itself for the controller.

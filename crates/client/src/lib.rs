@@ -46,6 +46,7 @@ mod access;
 mod activity;
 mod admin;
 pub mod archive;
+mod balancing;
 mod builder;
 mod client;
 mod cluster;
@@ -60,6 +61,7 @@ mod kafka_groups;
 mod limits;
 mod links;
 mod master_keys;
+mod moves;
 mod operations;
 mod platform;
 mod positions;
@@ -88,6 +90,7 @@ pub use admin::{
     PartitionCounts, ReplicaStorage, StorageTroubles, Stranger, SurveyedServer, TroubledPage, TroubledPartition,
     TroubledReplica,
 };
+pub use balancing::{BalancingChange, BalancingSettings, BalancingStatus, PlacementTrouble};
 pub use builder::ClientBuilder;
 pub use client::Client;
 #[doc(hidden)]
@@ -126,6 +129,7 @@ pub use links::{
     Failover, FailoverKind, LinkChange, LinkChanged, LinkOptions, LinkRules, LinkStart, LinkTarget, Links,
 };
 pub use master_keys::{KeysChange, ServerKeys};
+pub use moves::{DrainProgress, MoveProgress, MoveSelection, MoveStage, MovesReport};
 pub use operations::{
     BlockedQueue, DescribedServer, DescribedServers, Diagnosis, ProducerNameInfo, ProducerNames, ServerCalls,
     ShownSetting, StreamSize, UpgradeState,
@@ -137,7 +141,7 @@ pub use queues::{
     DeadLetter, DeadLetterFilter, DeadLetters, Job, Queue, QueueBuilder, QueueChanges, QueueDefinition, QueueInfo,
     QueuePartitionInfo, QueueSeek, Replayed, Settled,
 };
-pub use replicas::{ReplicaChange, ReplicaMove};
+pub use replicas::{MovePlan, PlannedMove, ReplicaChange, ReplicaMove};
 pub use schemas::{CheckChanges, NewSchema, RegisteredVersion, SubjectChanges, SubjectInfo, SubjectSettings};
 pub use streams::{NewStream, Partitions, ReplicationFactor};
 pub use subscribe::{BatchReader, ReceivedMessage, Start, Stop, StreamSubscription, Subscribe, Subscription};

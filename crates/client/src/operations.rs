@@ -175,7 +175,11 @@ impl Client {
     }
 
     /// Calls any broker. If that one runs a release without the call, the others are asked in turn.
-    async fn call_upgraded<Q: Clone + Send + Sync, R: Send, F: Future<Output = Result<Response<R>, Status>> + Send>(
+    pub(crate) async fn call_upgraded<
+        Q: Clone + Send + Sync,
+        R: Send,
+        F: Future<Output = Result<Response<R>, Status>> + Send,
+    >(
         &self,
         request: Q,
         call: impl Fn(OperationsClient, Request<Q>) -> F + Send + Sync,

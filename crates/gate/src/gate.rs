@@ -239,6 +239,10 @@ impl AccessFollower for Shared {
         });
     }
 
+    fn record_decision(&self, liftbridge_broker::Decision { call, reason, outcome }: liftbridge_broker::Decision<'_>) {
+        self.record(&Event { reason: Some(reason), after: Some(outcome), ..Event::new(Class::Change, call) });
+    }
+
     fn may_read_subject(&self, client: &Identity, subject: &str) -> bool {
         self.enforced_permissions(client).is_none_or(|permissions| permissions.allows(to_read(subject)))
     }

@@ -2,11 +2,11 @@
 
 use liftbridge_auth::{Action, Resource};
 use liftbridge_broker::{
-    AddPartitions, AlterStream, AppendBatches, BeginImport, ChangeArchive, ChangeKeys, CreateStream, CursorName,
-    DeleteStream, ElectLeader, Fetch, FetchAssignments, FetchCursor, FinalizeUpgrade, ImportBatches, JoinGroup,
-    LeaveGroup, MoveReplicas, PauseStream, PreferLeader, Publish, PublishToSubject, ReleaseNames, RemoveMember,
-    ReplicaChange, ReplicationFactor, ReportCoordinator, Restore, SetCursor, SetMaintenance, SetStreamReadonly,
-    SubjectMessage, Subscribe, TrimPartition, TrimPoint, TrimStream,
+    AddPartitions, AlterStream, AppendBatches, BeginImport, CancelMoves, ChangeArchive, ChangeKeys, CreateStream,
+    CursorName, DeleteStream, ElectLeader, Fetch, FetchAssignments, FetchCursor, FinalizeUpgrade, ImportBatches,
+    JoinGroup, LeaveGroup, MoveReplicas, PauseStream, PreferLeader, Publish, PublishToSubject, ReleaseNames,
+    RemoveMember, ReplicaChange, ReplicationFactor, ReportCoordinator, Restore, SetBalancing, SetCursor,
+    SetMaintenance, SetStreamReadonly, SubjectMessage, Subscribe, TrimPartition, TrimPoint, TrimStream,
 };
 use liftbridge_types::{
     LogPosition, SchemaSettings, SettingOverrides, StreamSettings, TimeText, TopicConfigs, group_of_cursor,
@@ -104,6 +104,29 @@ governed! {
 impl NeedsRights for MoveReplicas {
     fn need(&self) -> Need<'_> {
         self.stream().map_or(Need::on_cluster(Action::MoveReplicas), |stream| Need::on(Action::MoveReplicas, stream))
+    }
+}
+
+impl NeedsRights for CancelMoves {
+    fn need(&self) -> Need<'_> {
+        match self {
+            Self::All => Need::on_cluster(Action::MoveReplicas),
+            Self::OfStream { stream } | Self::OfPartition { stream, .. } => Need::on(Action::MoveReplicas, stream),
+        }
+    }
+
+    fn call(&self) -> &'static str {
+        "CancelMoves"
+    }
+}
+
+impl NeedsRights for SetBalancing {
+    fn need(&self) -> Need<'_> {
+        Need::on_cluster(Action::MoveReplicas)
+    }
+
+    fn call(&self) -> &'static str {
+        "SetBalancing"
     }
 }
 
@@ -310,6 +333,18 @@ changes! {
             ReplicaChange::OfAll => "rebalance".to_owned(),
         };
         format!("{change} trial={}", it.is_dry_run)
+    };
+    CancelMoves: |it| match it {
+        CancelMoves::OfPartition { partition, .. } => format!("partition={partition}"),
+        CancelMoves::All | CancelMoves::OfStream { .. } => "partition=all".to_owned(),
+    };
+    SetBalancing: |it| {
+        let changed = [
+            it.is_on.map(|is_on| format!("automatic={is_on}")),
+            it.bytes_per_second.map(|rate| format!("bytes_per_second={rate}")),
+            it.moves_per_server.map(|count| format!("moves_per_server={count}")),
+        ];
+        changed.into_iter().flatten().collect::<Vec<_>>().join(" ")
     };
     RemoveMember: |it| format!("server={} forced={}", it.id, it.forced);
     SetMaintenance: |it| format!("server={} maintenance={}", shortened(&it.server), it.is_on);

@@ -1,9 +1,12 @@
-//! Administration of streams, groups and queues under `/v1`. The console has the same routes below `/console/api`.
+//! Administration of streams, groups, queues and moves under `/v1`. The console has the same routes below
+//! `/console/api`.
 
+mod balancing;
 mod dead_letter_changes;
 mod dead_letters;
 mod group_changes;
 mod groups;
+mod moves;
 mod queue_changes;
 mod queues;
 mod settings;
@@ -40,6 +43,7 @@ pub(crate) const MOVE: Known = &[&["protocol"]];
 pub(crate) const QUEUES: Known = &[PAGE, &["find"]];
 pub(crate) const QUEUE: Known = &[PAGE];
 pub(crate) const DEAD_LETTERS: Known = &[&["from", "limit", "reason", "values"]];
+pub(crate) const MOVES: Known = &[PAGE];
 
 const ROWS_DEFAULT: u64 = 100;
 const ROWS_MAX: u64 = 10_000;
@@ -53,7 +57,7 @@ pub(crate) async fn answer_for_api(api: &Api, head: &Parts, body: Body) -> Resul
     if is_change && head.headers.contains_key(header::ORIGIN) {
         return Err(Refusal::new(
             Code::Forbidden,
-            "a web page cannot change streams, groups or queues: use the console",
+            "a web page cannot change streams, groups, queues or moves: use the console",
         ));
     }
     let caller = api.caller(&Requester::of(head)).await?;
@@ -144,6 +148,32 @@ async fn answer_about_queues(
         ("POST", ["queues", _, "discard"]) => {
             let choice = read(api, head, body).await?;
             json_answer(StatusCode::OK, dead_letter_changes::discard(caller, &name, choice).await?)
+        }
+        _ => Box::pin(answer_about_moves(api, caller, head, parts, body)).await?,
+    })
+}
+
+async fn answer_about_moves(
+    api: &Api,
+    caller: &Caller,
+    head: &Parts,
+    parts: &[&str],
+    body: Body,
+) -> Result<Response, Refusal> {
+    let query = |known| Parameters::parse(head.uri.query(), known);
+    Ok(match (head.method.as_str(), parts) {
+        ("GET", ["moves"]) => json_answer(StatusCode::OK, moves::list(caller, query(MOVES)?).await?),
+        ("POST", ["moves"]) => json_answer(StatusCode::OK, moves::start(caller, read(api, head, body).await?).await?),
+        ("POST", ["moves", "cancel"]) => {
+            json_answer(StatusCode::OK, moves::cancel(caller, read(api, head, body).await?).await?)
+        }
+        ("GET", ["balancing"]) => {
+            query(&[])?;
+            json_answer(StatusCode::OK, balancing::describe(caller)?)
+        }
+        ("PATCH", ["balancing"]) => {
+            balancing::alter(caller, read(api, head, body).await?).await?;
+            StatusCode::NO_CONTENT.into_response()
         }
         _ => return Err(Refusal::new(Code::NotFound, "there is no such path: `/openapi.json` lists all of them")),
     })

@@ -65,6 +65,7 @@ const FILES: &[(&str, &str)] = files![
     "moves.js",
     "users.js",
     "backups.js",
+    "balancing.js",
     "messages.js",
     "links.js",
     "message.js",

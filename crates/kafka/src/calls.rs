@@ -6,6 +6,7 @@ mod api_versions;
 mod configs;
 mod consumer_groups;
 mod create_topics;
+mod elections;
 mod features;
 mod fetch;
 mod fetch_racks;
@@ -16,6 +17,7 @@ mod group_moves;
 mod group_offsets;
 mod list_offsets;
 mod metadata;
+mod move_throttle;
 mod moved_offsets;
 mod produce;
 mod produce_cost;
@@ -23,7 +25,7 @@ mod produce_outcomes;
 mod produce_targets;
 mod quorum;
 mod quotas;
-mod replicas;
+mod reassignments;
 mod scram_users;
 mod sequences;
 mod share_admin;
@@ -262,9 +264,9 @@ async fn answer_plain(client: &Client, header: &RequestHeader, reader: Undecoded
         alter_configs => configs::replace,
         incremental_alter_configs => configs::alter,
         list_config_resources => configs::list_resources,
-        elect_leaders => replicas::elect_leaders,
-        alter_partition_reassignments => replicas::reassign,
-        list_partition_reassignments => replicas::list_reassignments,
+        elect_leaders => elections::elect_leaders,
+        alter_partition_reassignments => reassignments::reassign,
+        list_partition_reassignments => reassignments::list,
         describe_acls => acls::describe,
         create_acls => acls::create,
         delete_acls => acls::delete,

@@ -33,19 +33,33 @@ struct Counted {
 }
 
 pub(crate) async fn serve((source, target): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin), mut session: Session) {
+    let context = std::sync::Arc::clone(&session.context);
+    let closing = tokio::select! {
+        biased;
+        // Waiting requests would never be answered, and the metadata here is out of date.
+        () = context.broker.until_out_of_service() => Err(Closing::new("disk", "the disk of this server hangs")),
+        closing = exchange(source, target, &mut session) => closing,
+    };
+    if let Err(closing) = closing {
+        closing.report(&context, session.peer, &session.client_id);
+    }
+}
+
+async fn exchange(
+    source: impl AsyncRead + Unpin,
+    target: impl AsyncWrite + Unpin,
+    session: &mut Session,
+) -> Result<(), Closing> {
     let (replies, waiting) = mpsc::channel(WAITING_REPLIES_MAX);
     let mut writing = pin!(write_replies(target, waiting));
-    let closing = tokio::select! {
+    tokio::select! {
         // Reading comes first, so a response that is ready is written in the same poll.
         biased;
-        read = read_requests(BufReader::with_capacity(READ_BUFFER_BYTES, source), &mut session, replies) => {
+        read = read_requests(BufReader::with_capacity(READ_BUFFER_BYTES, source), session, replies) => {
             let written = writing.await;
             read.and(written)
         }
         written = &mut writing => written,
-    };
-    if let Err(closing) = closing {
-        closing.report(&session.context, session.peer, &session.client_id);
     }
 }
 

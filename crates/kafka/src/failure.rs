@@ -8,8 +8,8 @@ use std::fmt::{self, Display};
 use liftbridge_auth::Kind;
 use liftbridge_broker::{
     AddPartitionsError, ChangeStreamError, Classified, CreateStreamError, ElectLeaderError, ErrorClass, ErrorKind,
-    KafkaRefusal, MetadataUnavailable, MoveReplicasError, NotLed, PreferLeaderError, PublishError, ReadFailure,
-    SubscribeError, TrimError,
+    KafkaRefusal, MetadataUnavailable, MoveReplicasError, NotLed, OperationError, PreferLeaderError, PublishError,
+    ReadFailure, SubscribeError, TrimError,
 };
 use liftbridge_commitlog::RecordFault;
 use liftbridge_commitlog::kafka::KafkaBatchError;
@@ -136,6 +136,7 @@ failures! {
         Mirror => POLICY_VIOLATION,
     }
     MoveReplicasError { NoServer | NamedTwice | Minimum | Refused => INVALID_REPLICA_ASSIGNMENT, }
+    OperationError { Level | Invalid => INVALID_CONFIG, Metadata => REQUEST_TIMED_OUT, }
     PreferLeaderError { NoReplica => PREFERRED_LEADER_NOT_AVAILABLE, }
     ElectLeaderError {
         HasLeader => ELECTION_NOT_NEEDED,

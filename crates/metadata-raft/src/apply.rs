@@ -4,20 +4,25 @@
 mod activity;
 mod archive;
 mod brokers;
+mod disks;
 mod groups;
 #[cfg(test)]
 mod happenings;
 mod internal_streams;
+mod legacy_placement;
 mod links;
 mod membership;
+mod moves;
 mod operations;
 mod partitions;
 mod producers;
 mod queues;
+mod removal;
 mod replicas;
 mod streams;
 #[cfg(test)]
 pub(crate) mod testing;
 
 pub(crate) use activity::activity_of_consumer;
-pub(crate) use membership::MembershipChange;
+pub use membership::MembershipChange;
+pub(crate) use moves::can_start_moves;

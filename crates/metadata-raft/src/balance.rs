@@ -10,13 +10,15 @@ use liftbridge_types::BrokerId;
 
 use crate::cluster_state::ClusterState;
 use crate::command::{MoveLeader, PartitionName};
-use crate::state::{Brokers, Partition, Stream, Streams};
+use crate::state::{Brokers, DiskSpeed, Partition, Stream, Streams};
 
 /// The most leaderships that are given back at once. This happens once a second at most.
-pub(crate) const MOVES_AT_ONCE_MAX: usize = 32;
+pub(crate) const MOVES_AT_ONCE_MAX: usize = 512;
+/// The most unclean elections that are held at once. Each is an entry of its own.
+const ELECTIONS_AT_ONCE_MAX: usize = 32;
 
 impl ClusterState {
-    /// The next leaderships that this broker should give away, 32 at most. None if it is stopping, because a stop has
+    /// The next leaderships that this broker should give away, 512 at most. None if it is stopping, because a stop has
     /// its own pace.
     pub fn strayed_leaderships(&self, leader: &BrokerId) -> Vec<MoveLeader> {
         let is_stopping = self.brokers.get(leader).is_some_and(|broker| broker.is_stopping);
@@ -25,11 +27,9 @@ impl ClusterState {
 
     /// The leaderships of this broker for which there is a better leader, `count_max` at most.
     pub fn leaderships_to_move(&self, leader: &BrokerId, count_max: usize) -> Vec<MoveLeader> {
-        let partitions =
-            self.streams.iter().flat_map(|stream| stream.numbered_partitions().map(move |it| (stream, it)));
-        let led = partitions.filter(|(_, (_, partition))| partition.leader.as_ref() == Some(leader));
+        let led = self.partitions_on(leader).filter(|(_, _, partition)| partition.leader.as_ref() == Some(leader));
         let mut given = BTreeMap::new();
-        let moves = led.filter_map(|(stream, (id, partition))| {
+        let moves = led.filter_map(|(stream, id, partition)| {
             let to = better_leader(partition, &self.brokers, &given)?;
             *given.entry(to).or_default() += 1;
             let name = PartitionName { stream: stream.name.clone(), stream_id: stream.id, partition: id };
@@ -48,7 +48,7 @@ pub(crate) fn leaderless<'a>(streams: &'a Streams, brokers: &'a Brokers) -> impl
             (partition.leader.is_none() && any_serving).then(name)
         })
     };
-    streams.iter().flat_map(named).take(MOVES_AT_ONCE_MAX)
+    streams.iter().flat_map(named).take(ELECTIONS_AT_ONCE_MAX)
 }
 
 /// The preferred leader, if another replica leads and the preferred one can. For a leader that is spared, any other
@@ -66,7 +66,14 @@ fn better_leader<'a>(
         *id != leader && partition.isr.contains(id) && brokers.is_serving(id) && is_willing
     };
     partition.replicas.first().filter(|id| can(id) && !brokers.is_spared(id)).or_else(|| {
-        let others = partition.replicas.iter().filter(|_| brokers.is_spared(leader)).filter(can);
+        let is_slow = |id| brokers.get(id).is_some_and(|broker| broker.disk.speed == DiskSpeed::Slow);
+        // A move cannot end while a leaving replica leads.
+        let ends_move = |id| {
+            partition.leaving.contains(leader)
+                && !partition.leaving.contains(id)
+                && partition.staying().all(|it| partition.isr.contains(it) || is_slow(it))
+        };
+        let others = partition.replicas.iter().filter(|id| brokers.is_spared(leader) || ends_move(id)).filter(can);
         others.min_by_key(|id| (brokers.is_spared(id), brokers.led_by(id) + given.get(id).copied().unwrap_or(0)))
     })
 }
@@ -136,10 +143,10 @@ mod tests {
     #[test]
     fn a_bounded_number_of_leaderships_is_given_back_at_once() {
         let mut cluster = Cluster::of(2);
-        cluster.create("s", 100, 2);
+        cluster.create("s", 1100, 2);
         cluster.fence("1");
         cluster.unfence("1");
-        for number in 0..100 {
+        for number in 0..1100 {
             cluster.done(Command::ChangeInSync(cluster.in_sync("s", number, &["1", "2"])));
         }
         assert_eq!(moves(&cluster).len(), MOVES_AT_ONCE_MAX);

@@ -1,5 +1,6 @@
 //! The events that report what a committed command changed. The broker acts on them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use liftbridge_types::{BrokerId, BrokerIncarnation, GroupId, PartitionId, SettingOverrides, StreamId, StreamName};
@@ -123,4 +124,32 @@ pub struct Applied {
     pub index: LogIndex,
     /// The changes, in order.
     pub events: Vec<ClusterEvent>,
+}
+
+/// Merges the reassignments of one command into one event for each stream, with the last state of each partition.
+///
+/// A command can change a partition twice, and both states have the same epoch. A broker would ignore the second one.
+pub(crate) fn merge_reassignments(events: Vec<ClusterEvent>) -> Vec<ClusterEvent> {
+    let mut merged: Vec<ClusterEvent> = Vec::new();
+    let mut positions: BTreeMap<StreamId, usize> = BTreeMap::new();
+    for mut event in events {
+        if let ClusterEvent::PartitionsReassigned(later) = &mut event {
+            let position = *positions.entry(later.stream).or_insert(merged.len());
+            if let Some(ClusterEvent::PartitionsReassigned(first)) = merged.get_mut(position) {
+                first.partitions.append(&mut later.partitions);
+                continue;
+            }
+        }
+        merged.push(event);
+    }
+    for event in &mut merged {
+        if let ClusterEvent::PartitionsReassigned(ReassignedPartitions { partitions, .. }) = event
+            && !partitions.is_sorted_by(|(one, _), (next, _)| one < next)
+        {
+            partitions.reverse();
+            partitions.sort_by_cached_key(|(number, _)| *number);
+            partitions.dedup_by_key(|(number, _)| *number);
+        }
+    }
+    merged
 }

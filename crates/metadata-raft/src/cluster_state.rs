@@ -6,14 +6,18 @@
 use std::sync::Arc;
 
 use liftbridge_auth::AccessState;
+use liftbridge_types::{BrokerId, PartitionId};
 
-use crate::apply::activity_of_consumer;
-use crate::cluster_event::ClusterEvent;
-use crate::command::Command;
+use crate::apply::{activity_of_consumer, can_start_moves};
+use crate::cluster_event::{ClusterEvent, merge_reassignments};
+use crate::command::{BALANCING_LEVEL, Command, PartitionChange};
 use crate::digest::Digest;
 use crate::log_index::LogIndex;
 use crate::rejection::Rejection;
-use crate::state::{ActivityBacklog, ArchiveState, Brokers, Groups, Links, Nodes, Producers, Queues, Streams};
+use crate::state::{
+    ActivityBacklog, ArchiveState, Balancing, Brokers, Groups, Links, Moves, Nodes, Partition, PlacementState,
+    Producers, Queues, Stream, Streams,
+};
 
 /// The newest feature level this software supports. A state with a higher one was written by a newer version.
 ///
@@ -25,7 +29,8 @@ use crate::state::{ActivityBacklog, ArchiveState, Brokers, Groups, Links, Nodes,
 /// Level 11 adds transactions. Level 12 adds Kafka's groups of the type `consumer`. Level 13 adds queues.
 /// Level 14 adds schemas. Level 15 adds links to other clusters.
 /// Level 16 records lost messages and unclean elections, marks internal streams, and gives queues their owners.
-pub const FEATURE_LEVEL: u32 = JOURNAL_RING_LEVEL;
+/// The constant of each later level says what it adds.
+pub const FEATURE_LEVEL: u32 = BALANCING_LEVEL;
 
 /// The feature level that a cluster of several servers needs. Every release supports it.
 pub const CLUSTER_LEVEL: u32 = 2;
@@ -64,6 +69,7 @@ pub struct ClusterState {
     pub(crate) archive: ArchiveState,
     pub(crate) queues: Queues,
     pub(crate) links: Links,
+    pub(crate) placement: PlacementState,
 }
 
 impl ClusterState {
@@ -83,11 +89,22 @@ impl ClusterState {
             archive: ArchiveState::default(),
             queues: Queues::default(),
             links: Links::default(),
+            placement: PlacementState::default(),
         }
     }
 
-    /// Completes a state that was decoded from a snapshot: counts the brokers' loads.
+    /// The state of a cluster that was just founded at this feature level. A new cluster balances itself and has few
+    /// voters. An upgraded one does not, because its operators do not expect it.
+    pub fn founded_at(cluster_id: String, feature_level: u32) -> Self {
+        let mut state = Self { feature_level, ..Self::founded(cluster_id) };
+        state.placement.balancing.is_on = state.queues_moves();
+        state.placement.has_few_voters = state.queues_moves();
+        state
+    }
+
+    /// Completes a state that was decoded from a snapshot: counts the brokers' loads, and lists their replicas.
     pub(crate) fn with_loads_counted(mut self) -> Self {
+        self.streams.iter().for_each(|stream| self.brokers.replicas.add_stream(stream));
         let partitions = self.streams.iter().flat_map(|stream| &stream.partitions);
         for partition in partitions.filter(|partition| !partition.paused) {
             self.brokers.count_open(partition);
@@ -155,6 +172,42 @@ impl ClusterState {
         &self.links
     }
 
+    /// The settings of balancing.
+    pub fn balancing(&self) -> Balancing {
+        self.placement.balancing
+    }
+
+    /// The moves that are queued or running.
+    pub fn moves(&self) -> &Moves {
+        &self.placement.moves
+    }
+
+    /// When an operator last cancelled moves.
+    pub fn moves_cancelled_at(&self) -> LogIndex {
+        self.placement.cancelled_at
+    }
+
+    /// Whether the cluster has the feature level from which moves are planned and queued.
+    pub fn queues_moves(&self) -> bool {
+        self.feature_level >= BALANCING_LEVEL
+    }
+
+    /// The partitions of which a broker has a replica, by stream and number.
+    pub fn partitions_on<'a>(
+        &'a self,
+        id: &BrokerId,
+    ) -> impl Iterator<Item = (&'a Arc<Stream>, PartitionId, &'a Partition)> + use<'a> {
+        self.brokers.replicas.of(id).flat_map(|(name, numbers)| {
+            let stream = self.streams.get(name.as_str());
+            numbers.iter().filter_map(move |number| Some((stream?, *number, stream?.partition(*number)?)))
+        })
+    }
+
+    /// How many replicas a broker has, including paused and leaving ones.
+    pub fn replica_count_on(&self, id: &BrokerId) -> usize {
+        self.brokers.replicas.of(id).map(|(_, numbers)| numbers.len()).sum()
+    }
+
     /// Adds the bytes of the entry at `index` to the digest, whether or not its command is rejected.
     pub(crate) fn digest(&mut self, index: LogIndex, bytes: &[u8]) {
         self.digest = self.digest.map(|digest| digest.then(index, bytes));
@@ -170,7 +223,16 @@ impl ClusterState {
             return Err(Rejection::FeatureLevel { needed, agreed });
         }
         let of_consumer = self.activity.as_ref().and_then(|_| activity_of_consumer(&command));
-        let events = self.change(index, command)?;
+        let can_start_moves = can_start_moves(&command);
+        let mut events = self.change(index, command)?;
+        let has_moved_on = self.end_complete_moves(&events);
+        if can_start_moves || has_moved_on {
+            events.extend(self.complete_moves_beside_slow_disks(index));
+            events.extend(self.start_queued_moves(index));
+        }
+        if self.queues_moves() {
+            events = merge_reassignments(events);
+        }
         self.note_activity(index, of_consumer, &events);
         Ok(events)
     }
@@ -186,9 +248,14 @@ impl ClusterState {
             Command::AlterStream(command) => self.alter_stream(index, &command),
             Command::FenceBroker(life) => self.fence_broker(index, life),
             Command::UnfenceBroker(life) => self.unfence_broker(index, life),
-            Command::ChangeInSync(command) => self.change_in_sync(index, command),
-            Command::MoveLeader(command) => self.move_leader(index, command),
-            Command::GiveWay(command) => self.give_way(index, &command),
+            Command::ChangeInSync(command) => self.change_partition(index, &PartitionChange::InSync(command)),
+            Command::MoveLeader(command) => self.change_partition(index, &PartitionChange::Leader(command)),
+            Command::GiveWay(command) => self.change_partition(index, &PartitionChange::GiveWay(command)),
+            Command::ChangePartitions(changes) => Ok(self.change_partitions(index, changes)),
+            Command::QueueMoves(moves) => Ok(self.queue_moves(index, moves)),
+            Command::CancelMoves(selection) => Ok(self.cancel_moves(index, &selection)),
+            Command::SetBalancing(command) => Ok(self.set_balancing(index, command)),
+            Command::SetDisk(command) => self.set_disk(index, &command),
             Command::ReportLoss(command) => self.report_loss(index, command),
             Command::MarkInternal(command) => self.mark_internal(&command),
             Command::ElectUnclean(command) => self.elect_unclean(index, &command),
@@ -204,7 +271,7 @@ impl ClusterState {
             Command::AssignReplicas(command) => self.assign_replicas(index, &command),
             Command::SetReplicaCount(command) => self.set_replica_count(index, &command),
             Command::DrainBroker(command) => self.drain_broker(index, &command),
-            Command::RebalanceReplicas => Ok(self.rebalance_replicas(index)),
+            Command::RebalanceReplicas => Ok(self.legacy_rebalance(index)),
             Command::OpenProducer(command) => self.open_producer(command).map(|()| Vec::new()),
             Command::ReleaseProducerNames(command) => Ok(self.release_producer_names(&command)),
             Command::AddPartitions(command) => self.add_partitions(index, &command),
@@ -213,7 +280,7 @@ impl ClusterState {
             Command::SetMaintenance(command) => self.set_maintenance(&command).map(|()| Vec::new()),
             Command::AnnounceStop(life) => self.announce_stop(&life).map(|()| Vec::new()),
             Command::MoveLeaders(moves) => {
-                Ok(moves.into_iter().filter_map(|one| self.move_leader(index, one).ok()).flatten().collect())
+                Ok(self.change_partitions(index, moves.into_iter().map(PartitionChange::Leader)))
             }
             Command::Archive(command) => self.change_archive(index, command),
             Command::Link(command) => self.change_links(index, *command),

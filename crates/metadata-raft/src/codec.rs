@@ -5,6 +5,7 @@
 //! a type.
 
 mod archive;
+mod balancing;
 mod command;
 mod kafka;
 pub(crate) mod links;

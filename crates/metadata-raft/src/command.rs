@@ -4,6 +4,7 @@
 //! all servers must reach the same state.
 
 mod archive;
+mod balancing;
 mod groups;
 mod kafka;
 mod links;
@@ -24,11 +25,12 @@ use liftbridge_types::{
 
 use crate::log_index::LogIndex;
 use crate::node_id::{DirectoryId, RaftId};
-use crate::state::Queue;
+use crate::state::{Move, Queue};
 
 pub use archive::{
     ARCHIVE_ITEMS_MAX, ARCHIVE_LEVEL, AnnounceUploader, ArchiveCommand, ArchivedPartition, AttachArchive, CommitArchive,
 };
+pub use balancing::{BALANCING_LEVEL, MoveSelection, PartitionChange, SetBalancing, SetDisk};
 pub use groups::{GROUP_SIZE_MAX, JoinGroup, LeaveGroup, ReportCoordinator};
 pub use kafka::{AddPartitions, AdvertiseKafka, KAFKA_LEVEL};
 pub use links::{ChangeLinked, FAILOVER_LEVEL, LINKS_LEVEL, LinkCommand};
@@ -123,7 +125,7 @@ pub enum Command {
     SetReplicaCount(SetReplicaCount),
     /// Move all replicas of a broker to other brokers.
     DrainBroker(DrainBroker),
-    /// Move replicas from brokers that keep more to brokers that keep fewer.
+    /// Move replicas from brokers that keep more to brokers that keep fewer. Only used below feature level 21.
     RebalanceReplicas,
     /// Change rules, roles, users, quotas or the keys for tokens.
     ChangeAccess(Box<AccessChange>),
@@ -155,6 +157,16 @@ pub enum Command {
     ReportLoss(ReportLoss),
     /// An internal stream that an earlier release turned into an ordinary one becomes internal again.
     MarkInternal(MarkInternal),
+    /// Add moves to the queue. A move whose partition has changed since it was planned is left out.
+    QueueMoves(Vec<Move>),
+    /// End moves, and keep the old replicas.
+    CancelMoves(MoveSelection),
+    /// Change the settings of balancing.
+    SetBalancing(SetBalancing),
+    /// The disk of a broker has changed.
+    SetDisk(SetDisk),
+    /// Change many partitions. A change that is no longer possible is left out.
+    ChangePartitions(Vec<PartitionChange>),
 }
 
 impl Command {
@@ -163,6 +175,11 @@ impl Command {
         match self {
             // These commands raise the level. They are proposed only when every server understands the new one.
             Self::SetFeatureLevel(_) | Self::FinalizeUpgrade(_) => 1,
+            Self::QueueMoves(_)
+            | Self::CancelMoves(_)
+            | Self::SetBalancing(_)
+            | Self::SetDisk(_)
+            | Self::ChangePartitions(_) => BALANCING_LEVEL,
             Self::ReportLoss(_) | Self::MarkInternal(_) => REPAIRS_LEVEL,
             Self::PutQueue(queue) if queue.assigned_owner.is_some() => QUEUE_OWNERS_LEVEL,
             Self::Link(command) => command.feature_level(),

@@ -1,5 +1,5 @@
 //! The controller's own duties: it fences and unfences brokers, holds unclean elections, raises the feature level,
-//! lets servers vote that have caught up, and removes members whose broker was removed.
+//! moves the votes, and removes members whose broker was removed.
 //!
 //! It is a pure core: the caller passes in the time. Each call decides anew from the committed state, so a duty that
 //! got lost becomes due again. No duty is decided while an earlier one may still be under way.
@@ -11,10 +11,13 @@ use liftbridge_types::BrokerId;
 use crate::apply::MembershipChange;
 use crate::balance::leaderless;
 use crate::cluster_state::{CLUSTER_LEVEL, ClusterState, FEATURE_LEVEL};
-use crate::command::{Command, ElectUnclean};
+use crate::command::{BALANCING_LEVEL, Command, ElectUnclean};
+use crate::disk_reports::{DiskReports, is_from_hung_disk};
 use crate::log_index::LogIndex;
 use crate::node_id::RaftId;
+use crate::planner::VoterSettings;
 use crate::sessions::{Heartbeat, HeartbeatAnswer, Sessions};
+use crate::vote_changes::{VoteChange, VoteChanges};
 
 /// How often to look for partitions without a leader.
 const BALANCE_INTERVAL: Duration = Duration::from_secs(1);
@@ -24,8 +27,8 @@ const BALANCE_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct ControllerOptions {
     /// How long a broker may send no heartbeat before it is fenced.
     pub(crate) session_timeout: Duration,
-    /// The most servers that vote. 0 = all.
-    pub(crate) voters_max: usize,
+    /// How many servers vote.
+    pub(crate) voters: VoterSettings,
     /// Whether a partition without in-sync replicas gets a leader that may lack committed records.
     pub(crate) unclean_elections: bool,
 }
@@ -36,6 +39,8 @@ pub(crate) struct ControllerOptions {
 pub(crate) enum Duty {
     Propose(Command),
     Change(MembershipChange),
+    /// Make another voter the controller.
+    Resign,
 }
 
 /// The state of the controller's duties.
@@ -43,6 +48,8 @@ pub(crate) enum Duty {
 pub(crate) struct Controller {
     options: ControllerOptions,
     sessions: Sessions,
+    disks: DiskReports,
+    votes: VoteChanges,
     /// When partitions without a leader were last looked for, and the last applied entry at that time.
     balanced: Option<(Duration, LogIndex)>,
 }
@@ -50,26 +57,40 @@ pub(crate) struct Controller {
 impl Controller {
     /// Creates a controller that has no duties before `begin` is called.
     pub(crate) fn new(options: ControllerOptions) -> Self {
-        Self { sessions: Sessions::new(options.session_timeout), options, balanced: None }
+        Self {
+            sessions: Sessions::new(options.session_timeout),
+            disks: DiskReports::default(),
+            votes: VoteChanges::default(),
+            options,
+            balanced: None,
+        }
     }
 
     /// Starts the duties, because this server has become the controller after `predecessor`.
     pub(crate) fn begin(&mut self, now: Duration, state: &ClusterState, predecessor: Option<&BrokerId>) {
         self.sessions.begin(now, &state.brokers, predecessor);
+        self.disks = DiskReports::default();
         self.balanced = None;
+        self.votes = VoteChanges::default();
     }
 
     /// Records a heartbeat and returns the answer.
     pub(crate) fn on_heartbeat(&mut self, now: Duration, beat: &Heartbeat, state: &ClusterState) -> HeartbeatAnswer {
+        self.disks.on_heartbeat(now, beat, &state.brokers);
+        if is_from_hung_disk(beat, &state.brokers) {
+            return HeartbeatAnswer::Fenced;
+        }
         self.sessions.on_heartbeat(now, beat, &state.brokers)
     }
 
-    /// The duties that are due now. `has_caught_up` tells whether a server has nearly all committed entries.
+    /// The duties that are due now. `own` is this server. `has_caught_up` tells whether a server has nearly all
+    /// committed entries.
     pub(crate) fn due(
         &mut self,
         now: Duration,
         applied: LogIndex,
         state: &ClusterState,
+        own: RaftId,
         has_caught_up: impl Fn(RaftId) -> bool,
     ) -> Vec<Duty> {
         let mut duties: Vec<Duty> = Vec::new();
@@ -80,7 +101,10 @@ impl Controller {
             return duties;
         }
         duties.extend(self.sessions.due(now, applied, &state.brokers).into_iter().map(Duty::Propose));
-        duties.extend(self.next_membership_change(state, has_caught_up).map(Duty::Change));
+        duties.extend(self.next_membership_change(now, state, own, has_caught_up));
+        if state.feature_level >= BALANCING_LEVEL {
+            duties.extend(self.disks.due(now, &state.brokers).into_iter().map(Duty::Propose));
+        }
         duties.extend(self.elections(now, applied, state).into_iter().map(Duty::Propose));
         duties
     }
@@ -101,22 +125,22 @@ impl Controller {
         leaderless(&state.streams, &state.brokers).map(elect).collect()
     }
 
-    /// The next change of the members, one at a time. Servers that must leave come first. Then the longest-standing
-    /// learner that has caught up gets a vote, if there is room.
+    /// The next change of the members, one at a time. Servers that must leave come first, then the votes.
     fn next_membership_change(
-        &self,
+        &mut self,
+        now: Duration,
         state: &ClusterState,
+        own: RaftId,
         has_caught_up: impl Fn(RaftId) -> bool,
-    ) -> Option<MembershipChange> {
+    ) -> Option<Duty> {
         if let Some((id, _)) = state.nodes.iter().find(|(_, node)| node.leaving) {
-            return Some(MembershipChange::Remove(id));
+            return Some(Duty::Change(MembershipChange::Remove(id)));
         }
-        let voters = state.nodes.iter().filter(|(_, node)| node.voter).count();
-        if self.options.voters_max != 0 && voters >= self.options.voters_max {
-            return None;
-        }
-        let mut learners = state.nodes.iter().filter(|(_, node)| !node.voter).map(|(id, _)| id);
-        learners.find(|id| has_caught_up(*id)).map(MembershipChange::Promote)
+        Some(match self.votes.next(now, state, self.options.voters, own, has_caught_up)? {
+            VoteChange::Promote(id) => Duty::Change(MembershipChange::Promote(id)),
+            VoteChange::Demote(id) => Duty::Change(MembershipChange::Demote(id)),
+            VoteChange::Resign => Duty::Resign,
+        })
     }
 }
 
@@ -136,7 +160,8 @@ mod tests {
 
     fn controller(voters_max: usize) -> Controller {
         let session_timeout = Duration::from_secs(2);
-        Controller::new(ControllerOptions { session_timeout, voters_max, unclean_elections: false })
+        let voters = VoterSettings { wanted: None, max: Some(voters_max).filter(|count| *count > 0) };
+        Controller::new(ControllerOptions { session_timeout, voters, unclean_elections: false })
     }
 
     /// Checks which change of the members a new controller makes when the servers in `caught_up` have caught up.
@@ -146,7 +171,7 @@ mod tests {
         controller.begin(Duration::ZERO, &cluster.state, None);
         let applied = LogIndex::new(cluster.index);
         let has_caught_up = |id: RaftId| caught_up.contains(&id.get());
-        let duties = controller.due(Duration::ZERO, applied, &cluster.state, has_caught_up);
+        let duties = controller.due(Duration::ZERO, applied, &cluster.state, raft_id(1), has_caught_up);
         assert_eq!(duties, expected.map(Duty::Change).into_iter().collect::<Vec<_>>());
     }
 

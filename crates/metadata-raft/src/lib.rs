@@ -8,8 +8,8 @@
 //! group; a server alone is a group of one, which needs no clock and no message. Entries are kept in a commit log of
 //! their own, synced before anything is applied; snapshots are separate files, taken only up to what the broker has
 //! carried out, so that a crash between "deleted" and "files removed" is finished by the next start. `apply/` holds
-//! what each command means, one file per noun; `failover` and `placement` are the decisions about one partition that
-//! all of them share.
+//! what each command means, one file per noun; `failover` elects the leader of a partition, and `planner` decides
+//! where replicas and votes belong.
 //!
 //! New formats wait for the cluster's feature level. It rises to the lowest level that the brokers registered with, so
 //! one server can hold it. A server uses the journal only when all its snapshots have the journal's level
@@ -18,7 +18,7 @@
 //! `raft_node` is raft without thread, clock or chance: time comes in as an argument, messages leave through a port,
 //! election timeouts follow from a seed. So several of them run in one test (`raft_node/simulation`). `controller` and
 //! `sessions` are what the controller does by itself: it hears brokers, fences the silent ones, gives leaderships back,
-//! lets servers vote that have caught up. New servers are let in as learners (`admission`); a server that lags too far
+//! and moves the votes. New servers are let in as learners (`admission`); a server that lags too far
 //! behind the log gets the whole state.
 //!
 //! # Invariants
@@ -36,6 +36,7 @@ mod agreed_state;
 mod apply;
 mod assignment;
 mod balance;
+mod balancing_hold;
 mod call_reply;
 mod catalogue;
 mod cluster_event;
@@ -44,6 +45,7 @@ mod codec;
 mod command;
 mod controller;
 mod digest;
+mod disk_reports;
 mod encryption_at_rest;
 mod failover;
 mod framed_file;
@@ -52,8 +54,7 @@ mod log_index;
 mod member_file;
 mod metadata;
 mod node_id;
-mod placement;
-mod preferred_leaders;
+mod planner;
 mod proposal;
 mod raft_log;
 mod raft_logger;
@@ -67,12 +68,16 @@ mod sessions;
 mod snapshot_store;
 mod state;
 mod stored_level;
-mod stream_counts;
+#[cfg(test)]
+mod test_brokers;
 #[cfg(test)]
 mod test_commands;
+mod vote_changes;
 
 pub use admission::{Admitted, Join, JoinRefusal};
+pub use apply::MembershipChange;
 pub use assignment::{Assignment, assign};
+pub use balancing_hold::BalancingHold;
 pub use call_reply::{CallReply, JoinAnswer, Unanswered};
 pub use catalogue::{Catalogue, CataloguedCursor, CataloguedStream, CataloguedWriter};
 pub use cluster_event::{AlteredStream, Applied, ChangedPartitions, ClusterEvent, DeletedStream, ReassignedPartitions};
@@ -81,14 +86,15 @@ pub use codec::DecodeError;
 pub use codec::links::{decode_settings, encode_settings};
 pub use command::{
     ACCESS_LEVEL, ARCHIVE_ITEMS_MAX, ARCHIVE_LEVEL, AddPartitions, AdvertiseKafka, AlterStream, AnnounceUploader,
-    ArchiveCommand, ArchivedPartition, AssignReplicas, AttachArchive, BrokerLife, CONSUMER_GROUPS_LEVEL, ChangeInSync,
-    ChangeLinked, ChosenNames, Command, CommitArchive, CreateStream, DELAYS_LEVEL, DeleteStream, DrainBroker,
-    ElectUnclean, FAILOVER_LEVEL, FinalizeUpgrade, GROUP_SIZE_MAX, GiveWay, JoinGroup, KAFKA_LEVEL, LINKS_LEVEL,
-    LOST_PARTITIONS_MAX, LeaveGroup, LinkCommand, MarkInternal, Member, MoveLeader, OPERATIONS_LEVEL, OWNERS_LEVEL,
-    OpenProducer, PARTITIONS_PER_STREAM_MAX, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL, PartitionName, PauseStream,
-    PreferLeader, QUEUE_OWNERS_LEVEL, QUEUES_LEVEL, QUEUES_MAX, REPAIRS_LEVEL, RegisterBroker, ReleaseProducerNames,
-    RemoveBroker, ReplicaCount, ReportCoordinator, ReportLoss, ResumeStream, SCHEMAS_LEVEL, SUBJECT_SETTINGS_LEVEL,
-    SetMaintenance, SetReadonly, SetReplicaCount, TRANSACTIONS_LEVEL, TrimPartition,
+    ArchiveCommand, ArchivedPartition, AssignReplicas, AttachArchive, BALANCING_LEVEL, BrokerLife,
+    CONSUMER_GROUPS_LEVEL, ChangeInSync, ChangeLinked, ChosenNames, Command, CommitArchive, CreateStream, DELAYS_LEVEL,
+    DeleteStream, DrainBroker, ElectUnclean, FAILOVER_LEVEL, FinalizeUpgrade, GROUP_SIZE_MAX, GiveWay, JoinGroup,
+    KAFKA_LEVEL, LINKS_LEVEL, LOST_PARTITIONS_MAX, LeaveGroup, LinkCommand, MarkInternal, Member, MoveLeader,
+    MoveSelection, OPERATIONS_LEVEL, OWNERS_LEVEL, OpenProducer, PARTITIONS_PER_STREAM_MAX, PRODUCER_NAMES_MAX,
+    PRODUCERS_LEVEL, PartitionChange, PartitionName, PauseStream, PreferLeader, QUEUE_OWNERS_LEVEL, QUEUES_LEVEL,
+    QUEUES_MAX, REPAIRS_LEVEL, RegisterBroker, ReleaseProducerNames, RemoveBroker, ReplicaCount, ReportCoordinator,
+    ReportLoss, ResumeStream, SCHEMAS_LEVEL, SUBJECT_SETTINGS_LEVEL, SetBalancing, SetDisk, SetMaintenance,
+    SetReadonly, SetReplicaCount, TRANSACTIONS_LEVEL, TrimPartition,
 };
 pub use encryption_at_rest::{EncryptionAtRest, RewrapMetadataError, metadata_keys_in_use};
 pub use framed_file::FramedReadError;
@@ -97,7 +103,7 @@ pub use log_index::LogIndex;
 pub use member_file::{NoteJoinedError, Presence, metadata_presence, note_joined};
 pub use metadata::{Metadata, MetadataOptions, PROPOSALS_WAITING_MAX, Recovery};
 pub use node_id::{DirectoryId, RaftId};
-pub use placement::Load;
+pub use planner::{Breaches, Goal, PartitionSizes, PlanOptions, VoterSettings, plan};
 pub use proposal::{ProposalOutcome, ProposalReply, ProposeError, Unavailable};
 pub use raft_log::RaftLogError;
 pub use raft_node::{Ports, SendMessage};
@@ -106,8 +112,9 @@ pub use raft_storage::OpenMetadataError;
 pub use rejection::Rejection;
 pub use sessions::{Heartbeat, HeartbeatAnswer, SESSION_TIMEOUT_MAX};
 pub use state::{
-    Activity, ActivityBacklog, ActivityEvent, ArchiveLocation, ArchiveState, Broker, BrokerChange, Brokers,
-    ChangeTimes, CoordinatorReports, Group, GroupMember, Groups, LinkEntry, Linked, LinkedPartition, Links, Loss,
-    NamedProducer, Node, Nodes, Partition, PartitionArchive, Producers, Queue, QueueOwner, QueuedStream, Queues,
-    ReassignedPartition, RoundAnswer, Stream, Streams, Uploader,
+    Activity, ActivityBacklog, ActivityEvent, ArchiveLocation, ArchiveState, Balancing, Broker, BrokerChange, Brokers,
+    ChangeTimes, CoordinatorReports, Disk, DiskSpace, DiskSpeed, Group, GroupMember, Groups, LinkEntry, Linked,
+    LinkedPartition, Links, Load, Loss, MOVES_MAX, Move, MoveOrigin, MoveReason, MoveStage, Moves, NamedProducer, Node,
+    Nodes, Partition, PartitionArchive, Producers, Queue, QueueOwner, QueuedStream, Queues, ReassignedPartition,
+    RoundAnswer, Stream, Streams, Uploader,
 };

@@ -18,7 +18,7 @@ use liftbridge_types::{BrokerId, BrokerIncarnation};
 use crate::command::{BrokerLife, Command};
 use crate::log_index::LogIndex;
 use crate::raft_status::CONTROLLER_LEASE;
-use crate::state::{Broker, Brokers};
+use crate::state::{Broker, Brokers, Disk};
 
 /// The longest session. It limits how long a partition can wait for a new leader, whatever timeout a broker
 /// registers.
@@ -31,6 +31,8 @@ pub struct Heartbeat {
     pub life: BrokerLife,
     /// The last metadata entry that it has applied.
     pub applied: LogIndex,
+    /// What it has measured of its disk. `None` if its software does not report that.
+    pub disk: Option<Disk>,
 }
 
 /// The answer to a heartbeat.
@@ -151,7 +153,7 @@ impl Sessions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::placement::Load;
+    use crate::state::Load;
     use crate::test_commands::{broker, life};
 
     const TIMEOUT: Duration = Duration::from_secs(2);
@@ -175,6 +177,7 @@ mod tests {
                 kafka_addresses: Vec::new(),
                 is_in_maintenance: false,
                 is_stopping: false,
+                disk: Default::default(),
                 load: Load::default(),
             };
             brokers.insert(broker(id), entry);
@@ -187,7 +190,7 @@ mod tests {
     }
 
     fn beat(id: &str, incarnation: u64, applied: u64) -> Heartbeat {
-        Heartbeat { life: life(id, incarnation), applied: LogIndex::new(applied) }
+        Heartbeat { life: life(id, incarnation), applied: LogIndex::new(applied), disk: None }
     }
 
     /// Two brokers, of which the first has registered its own timeout.

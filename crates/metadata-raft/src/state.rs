@@ -3,21 +3,30 @@
 
 mod activity;
 mod archive;
+mod balancing;
 mod brokers;
+mod disks;
 mod groups;
 mod links;
+mod moves;
 mod nodes;
 mod partitions;
 mod producers;
 mod queues;
+mod replica_index;
 mod streams;
 
 pub(crate) use activity::REASSIGNED_NAMED_MAX;
 pub use activity::{Activity, ActivityBacklog, ActivityEvent, BrokerChange, ReassignedPartition};
 pub use archive::{ArchiveLocation, ArchiveState, PartitionArchive, RoundAnswer, Uploader};
-pub use brokers::{Broker, Brokers};
+pub use balancing::Balancing;
+pub(crate) use balancing::PlacementState;
+pub use brokers::{Broker, Brokers, Load};
+pub use disks::{Disk, DiskSpace, DiskSpeed};
 pub use groups::{CoordinatorReports, Group, GroupMember, Groups};
 pub use links::{LinkEntry, Linked, LinkedPartition, Links};
+pub(crate) use moves::PartitionKey;
+pub use moves::{MOVES_MAX, Move, MoveOrigin, MoveReason, MoveStage, Moves};
 pub use nodes::{Node, Nodes};
 pub use partitions::{ChangeTimes, Loss, Partition};
 pub use producers::{NamedProducer, Producers};

@@ -59,7 +59,12 @@ impl PartitionContext {
 
     /// Asks for a metadata change.
     pub(crate) fn request(&self, change: MetadataChange) {
-        self.server.request(MetadataRequest { route: Arc::clone(&self.route), stream: self.stream_id, change });
+        self.server.request(MetadataRequest {
+            route: Arc::clone(&self.route),
+            stream: self.stream_id,
+            change,
+            replaced_count: 0,
+        });
     }
 
     /// Asks for another leader that can be reached and has every committed record, as far as the metadata log says.

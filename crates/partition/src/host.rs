@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::{Journal, KeyRing};
+use liftbridge_replication::Impairments;
 use liftbridge_types::StreamSettings;
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use crate::clock::Clock;
@@ -20,9 +20,10 @@ use crate::files::{FREE_INODES_MIN, KnownLogs, ServerShortage, clean_stop};
 use crate::host_config::HostConfig;
 use crate::housekeeping::{CompactionPass, ScrubPass};
 use crate::metrics::{Metrics, as_gauge};
+use crate::move_throttle::{AgreedCopies, MoveTraffic};
 use crate::partition::Partition;
 use crate::producers::{AgreedProducers, ProducerMemoryUse};
-use crate::replica::{LeaseChange, MetadataRequest};
+use crate::replica::{LeaseChange, MetadataRequests, request_queue};
 use crate::server_resources::ServerResources;
 use crate::threads::has_threads;
 use crate::turn::{ActivePartitions, JournalCommit, LogJob, Upkeep, Workers};
@@ -47,7 +48,7 @@ pub struct PartitionHost {
     is_stopping: AtomicBool,
     pub(crate) upkeep: Arc<Upkeep<Partition>>,
     /// The metadata changes that partitions ask for.
-    requests: Mutex<Option<mpsc::UnboundedReceiver<MetadataRequest>>>,
+    requests: Mutex<Option<MetadataRequests>>,
     upkeep_task: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -123,7 +124,7 @@ impl PartitionHost {
         Pools { settler, syncers, workers, compactors, scrubbers }: Pools,
         scrub_rate: u64,
     ) -> Arc<Self> {
-        let (sender, requests) = mpsc::unbounded_channel();
+        let (sender, requests) = request_queue();
         Arc::new(Self {
             upkeep: Arc::new(Upkeep::new(Arc::clone(&clock))),
             server: ServerResources::new(config, known_logs, settler, clock, sender),
@@ -160,6 +161,21 @@ impl PartitionHost {
     /// Makes all partitions go by this state of the metadata.
     pub fn set_agreed_producers(&self, agreed: AgreedProducers) {
         *self.server.agreed_producers.write() = agreed;
+    }
+
+    /// Tells the leaders which replicas moves are adding, and how fast they may send to them.
+    pub fn set_agreed_copies(&self, agreed: AgreedCopies) {
+        self.server.move_throttle.lock().agree(agreed, self.server.clock.elapsed());
+    }
+
+    /// How fast the leaders have lately sent to those replicas.
+    pub fn move_traffic(&self) -> MoveTraffic {
+        self.server.move_throttle.lock().traffic(self.server.clock.elapsed())
+    }
+
+    /// All bytes that the leaders have sent to such replicas.
+    pub fn moved_bytes(&self) -> u64 {
+        self.server.move_throttle.lock().sent_bytes()
     }
 
     /// How full the memory for producers is.
@@ -224,8 +240,19 @@ impl PartitionHost {
 
     /// The metadata changes that partitions ask for from now on; `None` if an earlier caller has taken the
     /// receiver.
-    pub fn take_requests(&self) -> Option<mpsc::UnboundedReceiver<MetadataRequest>> {
+    pub fn take_requests(&self) -> Option<MetadataRequests> {
         self.requests.lock().take()
+    }
+
+    /// Notes which brokers are impaired. Returns whether that is news. Then the caller has to tell the leaders, with
+    /// [`PeerEvent::Session`](crate::PeerEvent::Session). Partitions that begin to lead later look it up here.
+    pub fn set_impairments(&self, impairments: Impairments) -> bool {
+        let mut known = self.server.impairments.write();
+        let is_news = *known != impairments;
+        if is_news {
+            *known = impairments;
+        }
+        is_news
     }
 
     /// Changes the lease from the controller. Calls `announce` with `true` if it lapses, and with `false` if it is

@@ -11,6 +11,7 @@
 //! | `transactions` | which producers may write in a transaction, and which markers come too late |
 //! | `read` | from the log to a subscriber |
 //! | `replica` | leading, following, or waiting for a leader; the lease that a leader needs |
+//! | `move_throttle` | how fast leaders send to the replicas that moves add |
 //! | `state` | open, paused, offline, released; what readers see |
 //! | `housekeeping` | retention, compaction, search for damage, keys |
 //! | `files` | small files besides the logs |
@@ -66,6 +67,7 @@ mod host_config;
 mod housekeeping;
 mod links;
 mod metrics;
+mod move_throttle;
 mod partition;
 mod partition_spec;
 mod platform;
@@ -100,6 +102,7 @@ pub use housekeeping::{ChangeKeys, Pace, PartitionKeys};
 pub use liftbridge_errors::classes;
 pub use links::{NoLinks, PartitionLinks, PartitionMessage};
 pub use metrics::{Metrics, as_gauge};
+pub use move_throttle::{AgreedCopies, CopyRates, MoveTraffic, NewReplica};
 pub use partition::Partition;
 pub use partition_spec::PartitionSpec;
 pub use producers::{AgreedProducers, ProducerLimits, ProducerMemoryUse, ProducersQuery, ProducersReport};
@@ -107,7 +110,7 @@ pub use read::{
     PlannedRead, ReadAhead, ReadBatches, ReadContent, ReadFailure, ReadOutcome, Subscription, WaitingRead,
     record_bytes, record_copy, record_memory_bytes,
 };
-pub use replica::{LeaseChange, MetadataChange, MetadataRequest};
+pub use replica::{LeaseChange, MetadataChange, MetadataRequest, MetadataRequests};
 pub use requests::{
     Acked, BatchDelivery, Copies, Delivery, Duplicate, EventTimes, Isolation, PartitionRoute, Publish, StartPosition,
     StopPosition,

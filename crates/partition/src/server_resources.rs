@@ -7,9 +7,10 @@ use std::time::Duration;
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::{BATCH_BYTES_MAX, KeyRing, LogError, LogOptions, Volume};
 use liftbridge_pool::{Claim, Pool, Purpose};
+use liftbridge_replication::Impairments;
 use liftbridge_types::Timestamp;
-use parking_lot::RwLock;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::archive_reads::ArchiveReads;
 use crate::clock::Clock;
@@ -18,9 +19,10 @@ use crate::host_config::{HostConfig, SyncRules};
 use crate::housekeeping::{ClockWarning, CompactionBudget};
 use crate::links::PartitionLinks;
 use crate::metrics::Metrics;
+use crate::move_throttle::MoveThrottle;
 use crate::producers::{AgreedProducers, ProducerMemory};
 use crate::read::{ReadBudget, TailBudget};
-use crate::replica::{Lease, MetadataRequest};
+use crate::replica::{Lease, MetadataRequest, RequestSender};
 use crate::write::{Admission, Settler};
 
 /// Most reads of segment files at once. More would only queue in the kernel, each with a thread and a buffer.
@@ -96,13 +98,15 @@ pub(crate) struct ServerResources {
     pub(crate) tails: Arc<TailBudget>,
     pub(crate) producers: ProducerMemory,
     pub(crate) agreed_producers: RwLock<AgreedProducers>,
+    pub(crate) move_throttle: Mutex<MoveThrottle>,
     pub(crate) metrics: Metrics,
     pub(crate) links: Arc<dyn PartitionLinks>,
     pub(crate) archive: Option<Arc<dyn ArchiveReads>>,
-    /// The metadata changes that partitions ask for. Each partition asks for at most one within about a second.
-    requests: mpsc::UnboundedSender<MetadataRequest>,
+    /// The metadata changes that partitions ask for.
+    requests: RequestSender,
     pub(crate) file_shortages: FileShortages,
     pub(crate) lease: Lease,
+    pub(crate) impairments: RwLock<Impairments>,
 }
 
 impl ServerResources {
@@ -112,7 +116,7 @@ impl ServerResources {
         known_logs: Arc<KnownLogs>,
         settler: Settler,
         clock: Arc<dyn Clock>,
-        requests: mpsc::UnboundedSender<MetadataRequest>,
+        requests: RequestSender,
     ) -> Arc<Self> {
         let limits = Limits::new(config);
         Arc::new(Self {
@@ -135,18 +139,25 @@ impl ServerResources {
             tails: TailBudget::new(config.tail_bytes_max),
             producers: ProducerMemory::new(config.producers),
             agreed_producers: RwLock::default(),
+            move_throttle: Mutex::default(),
             metrics: Metrics::new(config.stream_metrics),
             links: Arc::clone(&config.links),
             archive: config.archive.clone(),
             requests,
             file_shortages: FileShortages::default(),
             lease: Lease::endless(),
+            impairments: RwLock::default(),
         })
     }
 
     /// Whether another broker may already lead the replicated partitions that this one leads.
     pub(crate) fn is_session_lapsed(&self) -> bool {
         self.lease.is_over(&*self.clock)
+    }
+
+    /// The brokers that are not wanted as in-sync replicas now.
+    pub(crate) fn impairments(&self) -> Impairments {
+        Arc::clone(&self.impairments.read())
     }
 
     /// Whether a disk that was full has room again, as far as the volume can tell.
@@ -161,8 +172,7 @@ impl ServerResources {
 
     /// Asks for a metadata change.
     pub(crate) fn request(&self, request: MetadataRequest) {
-        // If the receiver is gone, the server is stopping.
-        let _ = self.requests.send(request);
+        self.requests.send(request);
     }
 
     /// The number of subscriptions.

@@ -87,6 +87,8 @@ impl PeerService {
             let reading = async {
                 while let Some(message) = messages.message().await? {
                     inbox.on_message(&incoming.from, message);
+                    // After a restart the buffer has messages of all partitions, and heartbeats need this thread too.
+                    tokio::task::consume_budget().await;
                 }
                 Ok(v1::LinkEnd {})
             };

@@ -50,7 +50,7 @@ pub enum Effect {
         message: Box<Message>,
     },
     /// Read batches from the log, send them in an [`append_message`](crate::Leader::append_message), and then
-    /// report [`Event::Pushed`](crate::Event::Pushed).
+    /// report [`Event::Pushed`](crate::Event::Pushed) or [`Event::PushDeferred`](crate::Event::PushDeferred).
     Push {
         /// The follower that needs them.
         to: BrokerId,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use liftbridge_types::{AckPolicy, BrokerId, Damage, Offset, PartitionEpoch, Timestamp};
 
 use crate::assignment::Assignment;
+use crate::impairment::Impairments;
 use crate::message::Message;
 
 /// The driver's name for a proposal that still needs an answer. It has no meaning to the leader.
@@ -112,6 +113,13 @@ pub enum Event {
         /// The number of bytes sent. Zero if the driver could not read any record.
         bytes: usize,
     },
+    /// The driver sent nothing for an [`Effect::Push`](crate::Effect::Push), because of a limit on the rate.
+    PushDeferred {
+        /// The follower.
+        to: BrokerId,
+        /// The leader asks again at this time of the driver, or sooner.
+        until: Duration,
+    },
     /// The controller agreed on a new version of this partition, within the same leadership.
     Assigned(Box<Assignment>),
     /// The controller did not agree to what [`Effect::ProposeInSync`](crate::Effect::ProposeInSync) asked for,
@@ -120,6 +128,8 @@ pub enum Event {
         /// The version of the partition that the refused change was based on.
         epoch: PartitionEpoch,
     },
+    /// These brokers are impaired now, and no others.
+    Impaired(Impairments),
     /// The controller has been silent for so long that it may have elected another leader.
     Lapsed,
     /// The controller has answered again: no other broker has led the partition until now.

@@ -20,6 +20,9 @@ pub(crate) const RETRY_MAX: Duration = Duration::from_secs(5);
 pub(crate) const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a new high watermark waits for an append that can carry it. After that the leader sends it alone.
 pub(crate) const NOTICE_DELAY: Duration = Duration::from_millis(5);
+/// How often a follower gets the high watermark alone while its pushes are deferred. Without any message, the replicas
+/// of a paused partition would close their logs.
+const DEFERRED_NOTICE_INTERVAL: Duration = Duration::from_secs(3);
 /// The most unconfirmed appends to one follower.
 const PUSHES_MAX: usize = 256;
 
@@ -50,6 +53,8 @@ pub(crate) struct FollowerProgress {
     in_flight_bytes: usize,
     /// Whether the driver is reading the next records for this follower.
     reading: bool,
+    /// When to ask again for a push that the driver has deferred.
+    deferred_until: Option<Duration>,
     /// When the follower last confirmed an append, or when the leader sent one while no other was unconfirmed.
     confirmed_at: Duration,
     /// The high watermark the leader last sent since the two logs were found to agree.
@@ -85,6 +90,7 @@ impl FollowerProgress {
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
             reading: false,
+            deferred_until: None,
             confirmed_at: elapsed,
             told: None,
             notice_at: None,
@@ -251,7 +257,10 @@ impl FollowerProgress {
             Agreement::Inside { .. } => {
                 let confirm_at =
                     (!self.in_flight.is_empty()).then(|| self.confirmed_at.saturating_add(CONFIRM_TIMEOUT));
-                [confirm_at, self.notice_at, self.ask_after_damage_at()].into_iter().flatten().min()
+                [confirm_at, self.notice_at, self.deferred_until, self.ask_after_damage_at()]
+                    .into_iter()
+                    .flatten()
+                    .min()
             }
         }
     }
@@ -361,6 +370,7 @@ impl FollowerProgress {
             return None;
         }
         self.reading = true;
+        self.deferred_until = None;
         Some((next, room))
     }
 
@@ -382,6 +392,20 @@ impl FollowerProgress {
         self.in_flight.push_back((end, bytes));
         self.in_flight_bytes = self.in_flight_bytes.saturating_add(bytes);
         self.on_told(high_watermark);
+    }
+
+    /// The driver has sent nothing, and wants to be asked again at `until`.
+    pub(crate) fn on_push_deferred(&mut self, until: Duration) {
+        if std::mem::take(&mut self.reading) {
+            self.deferred_until = Some(until);
+            let notice_at = self.confirmed_at.saturating_add(DEFERRED_NOTICE_INTERVAL);
+            self.notice_at = self.in_flight.is_empty().then_some(notice_at);
+        }
+    }
+
+    /// Whether a deferred push is due. If so, it no longer counts as deferred.
+    pub(crate) fn end_deferral(&mut self, now: Duration) -> bool {
+        self.deferred_until.take_if(|until| now >= *until).is_some()
     }
 
     /// The follower was sent this high watermark.

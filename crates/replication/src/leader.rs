@@ -19,6 +19,7 @@ use crate::effect::{Effect, Refusal};
 use crate::event::{Event, Proposal, ProposalId};
 use crate::follower_progress::FollowerProgress;
 use crate::high_watermark::HighWatermark;
+use crate::impairment::Impairments;
 use crate::in_sync_replicas::InSyncReplicas;
 use crate::pending_acks::{PendingAck, PendingAcks};
 
@@ -78,6 +79,7 @@ pub struct Leader {
     leading: bool,
     /// Whether the controller may have elected another leader.
     lapsed: bool,
+    impairments: Impairments,
     /// Whether another broker reported a later leadership.
     superseded: bool,
     /// Set until the leader knows that no other replica has more records.
@@ -127,6 +129,7 @@ impl Leader {
         let mut leader = Self {
             leading: true,
             lapsed: false,
+            impairments: Impairments::default(),
             superseded: false,
             comparing: None,
             options,
@@ -248,11 +251,13 @@ impl Leader {
             Event::Received { from, message } => self.on_message(now, &from, message, effects),
             Event::Link { to, up } => self.on_link(&to, up, effects),
             Event::Pushed { to, end, bytes } => self.on_pushed(&to, end, bytes, effects),
+            Event::PushDeferred { to, until } => self.on_push_deferred(&to, until),
             Event::Assigned(assignment) => self.on_assigned(now, *assignment, effects),
             Event::InSyncRefused { epoch } => {
                 self.replicas.refuse(epoch);
                 self.maybe_commit(now, effects);
             }
+            Event::Impaired(impairments) => self.on_impaired(impairments, effects),
             Event::Lapsed => self.lapsed = true,
             Event::Renewed if !self.lapsed => {}
             Event::Renewed => {

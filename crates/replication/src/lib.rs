@@ -81,6 +81,7 @@ mod event;
 mod follower;
 mod follower_progress;
 mod high_watermark;
+mod impairment;
 mod in_sync_replicas;
 mod leader;
 mod message;
@@ -92,6 +93,7 @@ pub use divergence::{History, LogTail};
 pub use effect::{Effect, InSyncChange, Refusal};
 pub use event::{Event, Proposal, ProposalId};
 pub use follower::{Follower, FollowerEffect, FollowerEvent, FollowerFault};
+pub use impairment::{Impairment, Impairments};
 pub use leader::{Explanation, FollowerStatus, Leader, LeaderOptions, LogState, Wait};
 pub use message::{Body, Message};
 pub use producers::{

@@ -23,6 +23,7 @@ mod groups;
 mod kafka_groups;
 mod links;
 mod metadata;
+mod moves;
 mod observed;
 mod operations;
 mod positions;

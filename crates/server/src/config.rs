@@ -221,7 +221,9 @@ impl Config {
         let (addresses, unnamed_host) = addresses(&settings, clustering.peers.as_ref())?;
         let mut warnings = settings.warnings.clone();
         warnings.extend(unnamed_host);
-        warnings.extend(even_quorum(settings.number("clustering.raft.max.quorum.size")));
+        for key in ["clustering.raft.max.quorum.size", "clustering.raft.voters"] {
+            warnings.extend(even_quorum(key, settings.number(key)));
+        }
         let master_keys = master_keys(&settings, variable(KEY_VARIABLE))?;
         let tls = tls(&settings)?;
         let data_directory =
@@ -338,12 +340,12 @@ fn addresses(settings: &Settings, peers: Option<&PeerListening>) -> Result<(Addr
 }
 
 /// Warns about an even number of voters. With one voter less, the cluster survives the loss of as many servers.
-fn even_quorum(voters_max: u64) -> Option<String> {
+fn even_quorum(key: &str, voters_max: u64) -> Option<String> {
     let is_even = voters_max > 0 && voters_max.is_multiple_of(2);
     is_even.then(|| {
         let (fewer, more) = (voters_max - 1, voters_max.saturating_add(1));
         format!(
-            "`clustering.raft.max.quorum.size` is {voters_max}: no more servers may be lost than of {fewer} that vote; set it \
+            "`{key}` is {voters_max}: no more servers may be lost than of {fewer} that vote; set it \
              to {more}, or to {fewer}"
         )
     })

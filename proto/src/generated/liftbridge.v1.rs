@@ -102,10 +102,10 @@ pub mod move_replicas_request {
         /// Move all replicas off the server with this id, and assign no new ones to it.
         #[prost(string, tag = "4")]
         Drain(::prost::alloc::string::String),
-        /// Allow replicas on the server with this id again.
+        /// Allow replicas on the server with this id again. The answer lists the moves of its drain that this cancels.
         #[prost(string, tag = "5")]
         Undrain(::prost::alloc::string::String),
-        /// Move replicas to servers that have fewer than others. Always true.
+        /// Spread replicas over racks, and even out bytes, replicas and leaderships. Always true.
         #[prost(bool, tag = "6")]
         Rebalance(bool),
     }
@@ -131,6 +131,9 @@ pub struct ReplicationFactor {
 pub struct MoveReplicasResponse {
     #[prost(message, repeated, tag = "1")]
     pub moves: ::prost::alloc::vec::Vec<ReplicaMove>,
+    /// The number of further moves, which are of streams that the client may not see, or do not fit into the answer.
+    #[prost(uint64, tag = "2")]
+    pub unlisted: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicaMove {
@@ -142,6 +145,13 @@ pub struct ReplicaMove {
     pub from: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "4")]
     pub to: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// `requested`, `replica-count`, `dead-server`, `drain`, `racks`, `disk-space` or `evenness`. Later releases may add
+    /// reasons, and earlier ones send none.
+    #[prost(string, tag = "5")]
+    pub reason: ::prost::alloc::string::String,
+    /// How much the new replicas copy in all. Absent if it is not known.
+    #[prost(uint64, optional, tag = "6")]
+    pub bytes: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ElectLeaderRequest {
@@ -452,7 +462,7 @@ pub struct ClusterMember {
     /// The newest feature level it understands.
     #[prost(uint32, tag = "9")]
     pub feature_level_max: u32,
-    /// Partitions it keeps, and those of them it leads, without paused ones.
+    /// Partitions it keeps, and those of them it leads, without paused ones. Replicas that are moving away do not count.
     #[prost(uint32, tag = "10")]
     pub partitions_hosted: u32,
     #[prost(uint32, tag = "11")]
@@ -460,6 +470,9 @@ pub struct ClusterMember {
     /// The member is drained: it is meant to have no replicas.
     #[prost(bool, tag = "12")]
     pub drained: bool,
+    /// Only for a drained member: all partitions that it still keeps, also those that are moving away.
+    #[prost(uint32, optional, tag = "13")]
+    pub partitions_kept: ::core::option::Option<u32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionCounts {
@@ -481,7 +494,7 @@ pub struct PartitionCounts {
     pub at_minimum: u32,
     #[prost(uint32, tag = "7")]
     pub readonly: u32,
-    /// Partitions with replicas that are removed once the new replicas have caught up.
+    /// Partitions with a running or queued move.
     #[prost(uint32, tag = "8")]
     pub moving: u32,
 }
@@ -728,15 +741,9 @@ impl MemberVote {
 }
 /// Generated client implementations.
 pub mod admin_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     #[derive(Debug, Clone)]
     pub struct AdminClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -767,22 +774,16 @@ pub mod admin_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> AdminClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> AdminClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             AdminClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -821,25 +822,15 @@ pub mod admin_client {
         pub async fn cluster_status(
             &mut self,
             request: impl tonic::IntoRequest<super::ClusterStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ClusterStatusResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ClusterStatusResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Admin/ClusterStatus",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/ClusterStatus");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Admin", "ClusterStatus"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "ClusterStatus"));
             self.inner.unary(req, path, codec).await
         }
         /// Removes a server that will never come back. Other servers take over its replicas. Any server answers. NOT_FOUND:
@@ -848,25 +839,15 @@ pub mod admin_client {
         pub async fn remove_member(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveMemberRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveMemberResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::RemoveMemberResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Admin/RemoveMember",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/RemoveMember");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Admin", "RemoveMember"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "RemoveMember"));
             self.inner.unary(req, path, codec).await
         }
         /// Why a partition commits messages, or why not. Answered by the partition's leader; without a leader, by any server.
@@ -874,50 +855,30 @@ pub mod admin_client {
         pub async fn explain_partition(
             &mut self,
             request: impl tonic::IntoRequest<super::ExplainPartitionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ExplainPartitionResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ExplainPartitionResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Admin/ExplainPartition",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/ExplainPartition");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Admin", "ExplainPartition"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "ExplainPartition"));
             self.inner.unary(req, path, codec).await
         }
         /// The consumer groups that have members, some at a time. Any server answers.
         pub async fn list_groups(
             &mut self,
             request: impl tonic::IntoRequest<super::ListGroupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListGroupsResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ListGroupsResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Admin/ListGroups",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/ListGroups");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Admin", "ListGroups"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "ListGroups"));
             self.inner.unary(req, path, codec).await
         }
         /// The consumer groups that have positions in one partition of the stream `__cursors`, whether they have members or
@@ -925,50 +886,30 @@ pub mod admin_client {
         pub async fn list_group_positions(
             &mut self,
             request: impl tonic::IntoRequest<super::ListGroupPositionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListGroupPositionsResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ListGroupPositionsResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Admin/ListGroupPositions",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/ListGroupPositions");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Admin", "ListGroupPositions"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "ListGroupPositions"));
             self.inner.unary(req, path, codec).await
         }
         /// The members of a consumer group, and what each reads. Any server answers. NOT_FOUND: it has no members.
         pub async fn describe_group(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeGroupResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::DescribeGroupResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Admin/DescribeGroup",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/DescribeGroup");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Admin", "DescribeGroup"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "DescribeGroup"));
             self.inner.unary(req, path, codec).await
         }
         /// The groups of Kafka's clients in one partition of the stream `__kafka_groups`, some at a time. The partition's leader
@@ -976,25 +917,15 @@ pub mod admin_client {
         pub async fn list_kafka_groups(
             &mut self,
             request: impl tonic::IntoRequest<super::ListKafkaGroupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListKafkaGroupsResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ListKafkaGroupsResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Admin/ListKafkaGroups",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/ListKafkaGroups");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Admin", "ListKafkaGroups"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "ListKafkaGroups"));
             self.inner.unary(req, path, codec).await
         }
         /// Sets or deletes offsets of a group of Kafka's clients. Any server answers, once the offsets are committed. A group
@@ -1003,25 +934,15 @@ pub mod admin_client {
         pub async fn move_kafka_group(
             &mut self,
             request: impl tonic::IntoRequest<super::MoveKafkaGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::MoveKafkaGroupResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::MoveKafkaGroupResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Admin/MoveKafkaGroup",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/MoveKafkaGroup");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Admin", "MoveKafkaGroup"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "MoveKafkaGroup"));
             self.inner.unary(req, path, codec).await
         }
         /// Give a stream more partitions. Any server answers. NOT_FOUND: there is no such stream. INVALID_ARGUMENT: the stream
@@ -1029,25 +950,15 @@ pub mod admin_client {
         pub async fn add_partitions(
             &mut self,
             request: impl tonic::IntoRequest<super::AddPartitionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AddPartitionsResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::AddPartitionsResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Admin/AddPartitions",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/AddPartitions");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Admin", "AddPartitions"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "AddPartitions"));
             self.inner.unary(req, path, codec).await
         }
         /// Change settings of a stream, at once on every server that keeps it. Any server answers. NOT_FOUND: there is no such
@@ -1055,50 +966,30 @@ pub mod admin_client {
         pub async fn alter_stream(
             &mut self,
             request: impl tonic::IntoRequest<super::AlterStreamRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AlterStreamResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::AlterStreamResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Admin/AlterStream",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/AlterStream");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Admin", "AlterStream"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "AlterStream"));
             self.inner.unary(req, path, codec).await
         }
         /// The settings in effect for a stream, with the defaults of the called server. NOT_FOUND: there is no such stream.
         pub async fn stream_settings(
             &mut self,
             request: impl tonic::IntoRequest<super::StreamSettingsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::StreamSettingsResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::StreamSettingsResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Admin/StreamSettings",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/StreamSettings");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Admin", "StreamSettings"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "StreamSettings"));
             self.inner.unary(req, path, codec).await
         }
         /// Remove all messages before an offset from a partition, on every replica, whatever retention would keep. Answered by
@@ -1108,25 +999,15 @@ pub mod admin_client {
         pub async fn trim_partition(
             &mut self,
             request: impl tonic::IntoRequest<super::TrimPartitionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TrimPartitionResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::TrimPartitionResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Admin/TrimPartition",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/TrimPartition");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Admin", "TrimPartition"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "TrimPartition"));
             self.inner.unary(req, path, codec).await
         }
         /// Sets the preferred leader of a partition. That replica leads now if it is in sync, and from now on whenever it is.
@@ -1135,25 +1016,15 @@ pub mod admin_client {
         pub async fn prefer_leader(
             &mut self,
             request: impl tonic::IntoRequest<super::PreferLeaderRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PreferLeaderResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::PreferLeaderResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Admin/PreferLeader",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/PreferLeader");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Admin", "PreferLeader"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "PreferLeader"));
             self.inner.unary(req, path, codec).await
         }
         /// Moves replicas to other servers. Any server answers once the change is committed. A server drops its replica once
@@ -1162,25 +1033,15 @@ pub mod admin_client {
         pub async fn move_replicas(
             &mut self,
             request: impl tonic::IntoRequest<super::MoveReplicasRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::MoveReplicasResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::MoveReplicasResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Admin/MoveReplicas",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/MoveReplicas");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Admin", "MoveReplicas"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "MoveReplicas"));
             self.inner.unary(req, path, codec).await
         }
         /// Elects a leader for a partition that has none. Committed messages that the new leader lacks are lost. Any server
@@ -1189,25 +1050,15 @@ pub mod admin_client {
         pub async fn elect_leader(
             &mut self,
             request: impl tonic::IntoRequest<super::ElectLeaderRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ElectLeaderResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ElectLeaderResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Admin/ElectLeader",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/ElectLeader");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Admin", "ElectLeader"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "ElectLeader"));
             self.inner.unary(req, path, codec).await
         }
         /// Applies the requested change to the master keys of the called server, then lists the keys and their use. Each
@@ -1215,38 +1066,22 @@ pub mod admin_client {
         pub async fn master_keys(
             &mut self,
             request: impl tonic::IntoRequest<super::MasterKeysRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::MasterKeysResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::MasterKeysResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Admin/MasterKeys",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/MasterKeys");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Admin", "MasterKeys"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "MasterKeys"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod admin_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with AdminServer.
     #[async_trait]
@@ -1255,99 +1090,66 @@ pub mod admin_server {
         async fn cluster_status(
             &self,
             request: tonic::Request<super::ClusterStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ClusterStatusResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ClusterStatusResponse>, tonic::Status>;
         /// Removes a server that will never come back. Other servers take over its replicas. Any server answers. NOT_FOUND:
         /// there is no such member. FAILED_PRECONDITION: the server is running, or it is the last one with all committed
         /// messages of some partition; the text says what to do.
         async fn remove_member(
             &self,
             request: tonic::Request<super::RemoveMemberRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveMemberResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::RemoveMemberResponse>, tonic::Status>;
         /// Why a partition commits messages, or why not. Answered by the partition's leader; without a leader, by any server.
         /// FAILED_PRECONDITION: another server leads it; the text says which and where.
         async fn explain_partition(
             &self,
             request: tonic::Request<super::ExplainPartitionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ExplainPartitionResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ExplainPartitionResponse>, tonic::Status>;
         /// The consumer groups that have members, some at a time. Any server answers.
         async fn list_groups(
             &self,
             request: tonic::Request<super::ListGroupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListGroupsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListGroupsResponse>, tonic::Status>;
         /// The consumer groups that have positions in one partition of the stream `__cursors`, whether they have members or
         /// not, some at a time. The partition's leader answers. FAILED_PRECONDITION: another server leads it.
         async fn list_group_positions(
             &self,
             request: tonic::Request<super::ListGroupPositionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListGroupPositionsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListGroupPositionsResponse>, tonic::Status>;
         /// The members of a consumer group, and what each reads. Any server answers. NOT_FOUND: it has no members.
         async fn describe_group(
             &self,
             request: tonic::Request<super::DescribeGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeGroupResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::DescribeGroupResponse>, tonic::Status>;
         /// The groups of Kafka's clients in one partition of the stream `__kafka_groups`, some at a time. The partition's leader
         /// answers. FAILED_PRECONDITION: another server leads it. UNAVAILABLE: the leader is still reading the partition.
         async fn list_kafka_groups(
             &self,
             request: tonic::Request<super::ListKafkaGroupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListKafkaGroupsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListKafkaGroupsResponse>, tonic::Status>;
         /// Sets or deletes offsets of a group of Kafka's clients. Any server answers, once the offsets are committed. A group
         /// that is left without offsets is deleted. NOT_FOUND: there is no such partition. FAILED_PRECONDITION: the group has
         /// members.
         async fn move_kafka_group(
             &self,
             request: tonic::Request<super::MoveKafkaGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::MoveKafkaGroupResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::MoveKafkaGroupResponse>, tonic::Status>;
         /// Give a stream more partitions. Any server answers. NOT_FOUND: there is no such stream. INVALID_ARGUMENT: the stream
         /// has that many or more, or no stream may have that many.
         async fn add_partitions(
             &self,
             request: tonic::Request<super::AddPartitionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AddPartitionsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::AddPartitionsResponse>, tonic::Status>;
         /// Change settings of a stream, at once on every server that keeps it. Any server answers. NOT_FOUND: there is no such
         /// stream.
         async fn alter_stream(
             &self,
             request: tonic::Request<super::AlterStreamRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AlterStreamResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::AlterStreamResponse>, tonic::Status>;
         /// The settings in effect for a stream, with the defaults of the called server. NOT_FOUND: there is no such stream.
         async fn stream_settings(
             &self,
             request: tonic::Request<super::StreamSettingsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::StreamSettingsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::StreamSettingsResponse>, tonic::Status>;
         /// Remove all messages before an offset from a partition, on every replica, whatever retention would keep. Answered by
         /// the partition's leader. NOT_FOUND: there is no such partition. FAILED_PRECONDITION: another server leads it; the
         /// text says which and where. INVALID_ARGUMENT: not everything before the offset is committed, or the stream is
@@ -1355,49 +1157,34 @@ pub mod admin_server {
         async fn trim_partition(
             &self,
             request: tonic::Request<super::TrimPartitionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TrimPartitionResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::TrimPartitionResponse>, tonic::Status>;
         /// Sets the preferred leader of a partition. That replica leads now if it is in sync, and from now on whenever it is.
         /// Any server answers once the change is committed. The leadership moves a moment later. NOT_FOUND: there is no such
         /// partition. FAILED_PRECONDITION: the server keeps no replica of it; the text says which servers do.
         async fn prefer_leader(
             &self,
             request: tonic::Request<super::PreferLeaderRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PreferLeaderResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::PreferLeaderResponse>, tonic::Status>;
         /// Moves replicas to other servers. Any server answers once the change is committed. A server drops its replica once
         /// the new replicas have caught up. NOT_FOUND: there is no such stream, partition or server. FAILED_PRECONDITION: the
         /// move is not possible; the text says why.
         async fn move_replicas(
             &self,
             request: tonic::Request<super::MoveReplicasRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::MoveReplicasResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::MoveReplicasResponse>, tonic::Status>;
         /// Elects a leader for a partition that has none. Committed messages that the new leader lacks are lost. Any server
         /// answers once the change is committed. NOT_FOUND: there is no such partition. FAILED_PRECONDITION: the partition has
         /// a leader, or the named server is not a replica or is not live; the text says which.
         async fn elect_leader(
             &self,
             request: tonic::Request<super::ElectLeaderRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ElectLeaderResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ElectLeaderResponse>, tonic::Status>;
         /// Applies the requested change to the master keys of the called server, then lists the keys and their use. Each
         /// server knows only its own keys. FAILED_PRECONDITION: the keys cannot be reloaded; the text says why.
         async fn master_keys(
             &self,
             request: tonic::Request<super::MasterKeysRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::MasterKeysResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::MasterKeysResponse>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct AdminServer<T> {
@@ -1420,10 +1207,7 @@ pub mod admin_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -1467,10 +1251,7 @@ pub mod admin_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -1478,23 +1259,12 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/ClusterStatus" => {
                     #[allow(non_camel_case_types)]
                     struct ClusterStatusSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::ClusterStatusRequest>
-                    for ClusterStatusSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::ClusterStatusRequest> for ClusterStatusSvc<T> {
                         type Response = super::ClusterStatusResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ClusterStatusRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ClusterStatusRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::cluster_status(&inner, request).await
-                            };
+                            let fut = async move { <T as Admin>::cluster_status(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -1507,14 +1277,8 @@ pub mod admin_server {
                         let method = ClusterStatusSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1523,23 +1287,12 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/RemoveMember" => {
                     #[allow(non_camel_case_types)]
                     struct RemoveMemberSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::RemoveMemberRequest>
-                    for RemoveMemberSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::RemoveMemberRequest> for RemoveMemberSvc<T> {
                         type Response = super::RemoveMemberResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveMemberRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::RemoveMemberRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::remove_member(&inner, request).await
-                            };
+                            let fut = async move { <T as Admin>::remove_member(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -1552,14 +1305,8 @@ pub mod admin_server {
                         let method = RemoveMemberSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1568,23 +1315,12 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/ExplainPartition" => {
                     #[allow(non_camel_case_types)]
                     struct ExplainPartitionSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::ExplainPartitionRequest>
-                    for ExplainPartitionSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::ExplainPartitionRequest> for ExplainPartitionSvc<T> {
                         type Response = super::ExplainPartitionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ExplainPartitionRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ExplainPartitionRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::explain_partition(&inner, request).await
-                            };
+                            let fut = async move { <T as Admin>::explain_partition(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -1597,14 +1333,8 @@ pub mod admin_server {
                         let method = ExplainPartitionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1613,21 +1343,12 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/ListGroups" => {
                     #[allow(non_camel_case_types)]
                     struct ListGroupsSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::ListGroupsRequest>
-                    for ListGroupsSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::ListGroupsRequest> for ListGroupsSvc<T> {
                         type Response = super::ListGroupsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListGroupsRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ListGroupsRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::list_groups(&inner, request).await
-                            };
+                            let fut = async move { <T as Admin>::list_groups(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -1640,14 +1361,8 @@ pub mod admin_server {
                         let method = ListGroupsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1656,23 +1371,12 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/ListGroupPositions" => {
                     #[allow(non_camel_case_types)]
                     struct ListGroupPositionsSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::ListGroupPositionsRequest>
-                    for ListGroupPositionsSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::ListGroupPositionsRequest> for ListGroupPositionsSvc<T> {
                         type Response = super::ListGroupPositionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListGroupPositionsRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ListGroupPositionsRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::list_group_positions(&inner, request).await
-                            };
+                            let fut = async move { <T as Admin>::list_group_positions(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -1685,14 +1389,8 @@ pub mod admin_server {
                         let method = ListGroupPositionsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1701,23 +1399,12 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/DescribeGroup" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeGroupSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::DescribeGroupRequest>
-                    for DescribeGroupSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::DescribeGroupRequest> for DescribeGroupSvc<T> {
                         type Response = super::DescribeGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeGroupRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::DescribeGroupRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::describe_group(&inner, request).await
-                            };
+                            let fut = async move { <T as Admin>::describe_group(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -1730,14 +1417,8 @@ pub mod admin_server {
                         let method = DescribeGroupSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1746,23 +1427,12 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/ListKafkaGroups" => {
                     #[allow(non_camel_case_types)]
                     struct ListKafkaGroupsSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::ListKafkaGroupsRequest>
-                    for ListKafkaGroupsSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::ListKafkaGroupsRequest> for ListKafkaGroupsSvc<T> {
                         type Response = super::ListKafkaGroupsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListKafkaGroupsRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ListKafkaGroupsRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::list_kafka_groups(&inner, request).await
-                            };
+                            let fut = async move { <T as Admin>::list_kafka_groups(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -1775,14 +1445,8 @@ pub mod admin_server {
                         let method = ListKafkaGroupsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1791,23 +1455,12 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/MoveKafkaGroup" => {
                     #[allow(non_camel_case_types)]
                     struct MoveKafkaGroupSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::MoveKafkaGroupRequest>
-                    for MoveKafkaGroupSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::MoveKafkaGroupRequest> for MoveKafkaGroupSvc<T> {
                         type Response = super::MoveKafkaGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::MoveKafkaGroupRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::MoveKafkaGroupRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::move_kafka_group(&inner, request).await
-                            };
+                            let fut = async move { <T as Admin>::move_kafka_group(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -1820,14 +1473,8 @@ pub mod admin_server {
                         let method = MoveKafkaGroupSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1836,23 +1483,12 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/AddPartitions" => {
                     #[allow(non_camel_case_types)]
                     struct AddPartitionsSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::AddPartitionsRequest>
-                    for AddPartitionsSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::AddPartitionsRequest> for AddPartitionsSvc<T> {
                         type Response = super::AddPartitionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AddPartitionsRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::AddPartitionsRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::add_partitions(&inner, request).await
-                            };
+                            let fut = async move { <T as Admin>::add_partitions(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -1865,14 +1501,8 @@ pub mod admin_server {
                         let method = AddPartitionsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1881,21 +1511,12 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/AlterStream" => {
                     #[allow(non_camel_case_types)]
                     struct AlterStreamSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::AlterStreamRequest>
-                    for AlterStreamSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::AlterStreamRequest> for AlterStreamSvc<T> {
                         type Response = super::AlterStreamResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterStreamRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::AlterStreamRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::alter_stream(&inner, request).await
-                            };
+                            let fut = async move { <T as Admin>::alter_stream(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -1908,14 +1529,8 @@ pub mod admin_server {
                         let method = AlterStreamSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1924,23 +1539,12 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/StreamSettings" => {
                     #[allow(non_camel_case_types)]
                     struct StreamSettingsSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::StreamSettingsRequest>
-                    for StreamSettingsSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::StreamSettingsRequest> for StreamSettingsSvc<T> {
                         type Response = super::StreamSettingsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::StreamSettingsRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::StreamSettingsRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::stream_settings(&inner, request).await
-                            };
+                            let fut = async move { <T as Admin>::stream_settings(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -1953,14 +1557,8 @@ pub mod admin_server {
                         let method = StreamSettingsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1969,23 +1567,12 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/TrimPartition" => {
                     #[allow(non_camel_case_types)]
                     struct TrimPartitionSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::TrimPartitionRequest>
-                    for TrimPartitionSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::TrimPartitionRequest> for TrimPartitionSvc<T> {
                         type Response = super::TrimPartitionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::TrimPartitionRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::TrimPartitionRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::trim_partition(&inner, request).await
-                            };
+                            let fut = async move { <T as Admin>::trim_partition(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -1998,14 +1585,8 @@ pub mod admin_server {
                         let method = TrimPartitionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -2014,23 +1595,12 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/PreferLeader" => {
                     #[allow(non_camel_case_types)]
                     struct PreferLeaderSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::PreferLeaderRequest>
-                    for PreferLeaderSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::PreferLeaderRequest> for PreferLeaderSvc<T> {
                         type Response = super::PreferLeaderResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PreferLeaderRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::PreferLeaderRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::prefer_leader(&inner, request).await
-                            };
+                            let fut = async move { <T as Admin>::prefer_leader(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -2043,14 +1613,8 @@ pub mod admin_server {
                         let method = PreferLeaderSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -2059,23 +1623,12 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/MoveReplicas" => {
                     #[allow(non_camel_case_types)]
                     struct MoveReplicasSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::MoveReplicasRequest>
-                    for MoveReplicasSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::MoveReplicasRequest> for MoveReplicasSvc<T> {
                         type Response = super::MoveReplicasResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::MoveReplicasRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::MoveReplicasRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::move_replicas(&inner, request).await
-                            };
+                            let fut = async move { <T as Admin>::move_replicas(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -2088,14 +1641,8 @@ pub mod admin_server {
                         let method = MoveReplicasSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -2104,21 +1651,12 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/ElectLeader" => {
                     #[allow(non_camel_case_types)]
                     struct ElectLeaderSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::ElectLeaderRequest>
-                    for ElectLeaderSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::ElectLeaderRequest> for ElectLeaderSvc<T> {
                         type Response = super::ElectLeaderResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ElectLeaderRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ElectLeaderRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::elect_leader(&inner, request).await
-                            };
+                            let fut = async move { <T as Admin>::elect_leader(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -2131,14 +1669,8 @@ pub mod admin_server {
                         let method = ElectLeaderSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -2147,21 +1679,12 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/MasterKeys" => {
                     #[allow(non_camel_case_types)]
                     struct MasterKeysSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::MasterKeysRequest>
-                    for MasterKeysSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::MasterKeysRequest> for MasterKeysSvc<T> {
                         type Response = super::MasterKeysResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::MasterKeysRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::MasterKeysRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::master_keys(&inner, request).await
-                            };
+                            let fut = async move { <T as Admin>::master_keys(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -2174,38 +1697,20 @@ pub mod admin_server {
                         let method = MasterKeysSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -2614,10 +2119,7 @@ pub struct AppliedLimit {
 /// A change in the metadata log.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AccessCommand {
-    #[prost(
-        oneof = "access_command::Change",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11"
-    )]
+    #[prost(oneof = "access_command::Change", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
     pub change: ::core::option::Option<access_command::Change>,
 }
 /// Nested message and enum types in `AccessCommand`.
@@ -2708,15 +2210,9 @@ pub struct AccessSnapshot {
 }
 /// Generated client implementations.
 pub mod auth_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// Every call also takes the metadata `authorization`, with `Basic` or `Bearer`.
     #[derive(Debug, Clone)]
     pub struct AuthClient<T> {
@@ -2748,22 +2244,16 @@ pub mod auth_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> AuthClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> AuthClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             AuthClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -2803,25 +2293,15 @@ pub mod auth_client {
         pub async fn authenticate(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::SaslMessage>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::SaslMessage>>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::SaslMessage>>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Auth/Authenticate",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Auth/Authenticate");
             let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Auth", "Authenticate"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Auth", "Authenticate"));
             self.inner.streaming(req, path, codec).await
         }
         /// A login like `Authenticate`, without a token. Then the client sends one more message, with the new verifiers as
@@ -2829,25 +2309,15 @@ pub mod auth_client {
         pub async fn change_password(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::SaslMessage>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::SaslMessage>>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::SaslMessage>>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Auth/ChangePassword",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Auth/ChangePassword");
             let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Auth", "ChangePassword"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Auth", "ChangePassword"));
             self.inner.streaming(req, path, codec).await
         }
         /// What the server knows about the caller. Needs no right.
@@ -2858,15 +2328,9 @@ pub mod auth_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Auth/WhoAmI",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Auth/WhoAmI");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Auth", "WhoAmI"));
             self.inner.unary(req, path, codec).await
@@ -2875,21 +2339,13 @@ pub mod auth_client {
 }
 /// Generated server implementations.
 pub mod auth_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with AuthServer.
     #[async_trait]
     pub trait Auth: std::marker::Send + std::marker::Sync + 'static {
         /// Server streaming response type for the Authenticate method.
-        type AuthenticateStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::SaslMessage, tonic::Status>,
-            >
+        type AuthenticateStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::SaslMessage, tonic::Status>>
             + std::marker::Send
             + 'static;
         /// One SASL login. Its state lives in the call, so a load balancer cannot separate its rounds. The server's last
@@ -2897,14 +2353,9 @@ pub mod auth_server {
         async fn authenticate(
             &self,
             request: tonic::Request<tonic::Streaming<super::SaslMessage>>,
-        ) -> std::result::Result<
-            tonic::Response<Self::AuthenticateStream>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<Self::AuthenticateStream>, tonic::Status>;
         /// Server streaming response type for the ChangePassword method.
-        type ChangePasswordStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::SaslMessage, tonic::Status>,
-            >
+        type ChangePasswordStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::SaslMessage, tonic::Status>>
             + std::marker::Send
             + 'static;
         /// A login like `Authenticate`, without a token. Then the client sends one more message, with the new verifiers as
@@ -2912,10 +2363,7 @@ pub mod auth_server {
         async fn change_password(
             &self,
             request: tonic::Request<tonic::Streaming<super::SaslMessage>>,
-        ) -> std::result::Result<
-            tonic::Response<Self::ChangePasswordStream>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<Self::ChangePasswordStream>, tonic::Status>;
         /// What the server knows about the caller. Needs no right.
         async fn who_am_i(
             &self,
@@ -2944,10 +2392,7 @@ pub mod auth_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -2991,10 +2436,7 @@ pub mod auth_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -3002,22 +2444,16 @@ pub mod auth_server {
                 "/liftbridge.v1.Auth/Authenticate" => {
                     #[allow(non_camel_case_types)]
                     struct AuthenticateSvc<T: Auth>(pub Arc<T>);
-                    impl<T: Auth> tonic::server::StreamingService<super::SaslMessage>
-                    for AuthenticateSvc<T> {
+                    impl<T: Auth> tonic::server::StreamingService<super::SaslMessage> for AuthenticateSvc<T> {
                         type Response = super::SaslMessage;
                         type ResponseStream = T::AuthenticateStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<tonic::Streaming<super::SaslMessage>>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Auth>::authenticate(&inner, request).await
-                            };
+                            let fut = async move { <T as Auth>::authenticate(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -3030,14 +2466,8 @@ pub mod auth_server {
                         let method = AuthenticateSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
@@ -3046,22 +2476,16 @@ pub mod auth_server {
                 "/liftbridge.v1.Auth/ChangePassword" => {
                     #[allow(non_camel_case_types)]
                     struct ChangePasswordSvc<T: Auth>(pub Arc<T>);
-                    impl<T: Auth> tonic::server::StreamingService<super::SaslMessage>
-                    for ChangePasswordSvc<T> {
+                    impl<T: Auth> tonic::server::StreamingService<super::SaslMessage> for ChangePasswordSvc<T> {
                         type Response = super::SaslMessage;
                         type ResponseStream = T::ChangePasswordStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<tonic::Streaming<super::SaslMessage>>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Auth>::change_password(&inner, request).await
-                            };
+                            let fut = async move { <T as Auth>::change_password(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -3074,14 +2498,8 @@ pub mod auth_server {
                         let method = ChangePasswordSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
@@ -3090,21 +2508,12 @@ pub mod auth_server {
                 "/liftbridge.v1.Auth/WhoAmI" => {
                     #[allow(non_camel_case_types)]
                     struct WhoAmISvc<T: Auth>(pub Arc<T>);
-                    impl<T: Auth> tonic::server::UnaryService<super::WhoAmIRequest>
-                    for WhoAmISvc<T> {
+                    impl<T: Auth> tonic::server::UnaryService<super::WhoAmIRequest> for WhoAmISvc<T> {
                         type Response = super::WhoAmIResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::WhoAmIRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::WhoAmIRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Auth>::who_am_i(&inner, request).await
-                            };
+                            let fut = async move { <T as Auth>::who_am_i(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -3117,38 +2526,20 @@ pub mod auth_server {
                         let method = WhoAmISvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -3172,15 +2563,9 @@ pub mod auth_server {
 }
 /// Generated client implementations.
 pub mod access_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     #[derive(Debug, Clone)]
     pub struct AccessClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -3211,22 +2596,16 @@ pub mod access_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> AccessClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> AccessClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             AccessClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -3269,18 +2648,11 @@ pub mod access_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Access/AddPolicy",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/AddPolicy");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Access", "AddPolicy"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "AddPolicy"));
             self.inner.unary(req, path, codec).await
         }
         /// Removes exactly these rules. If one is missing: NOT_FOUND, and nothing changes. Needs `ManageAccess`.
@@ -3291,68 +2663,41 @@ pub mod access_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Access/RevokePolicy",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/RevokePolicy");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Access", "RevokePolicy"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "RevokePolicy"));
             self.inner.unary(req, path, codec).await
         }
         /// Without `ViewAccess`, the caller gets only its own rules.
         pub async fn list_policy(
             &mut self,
             request: impl tonic::IntoRequest<super::ListPolicyRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListPolicyResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ListPolicyResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Access/ListPolicy",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/ListPolicy");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Access", "ListPolicy"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "ListPolicy"));
             self.inner.unary(req, path, codec).await
         }
         /// Without `ViewAccess`, the caller can ask only about itself, and gets no rule.
         pub async fn explain_access(
             &mut self,
             request: impl tonic::IntoRequest<super::ExplainAccessRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ExplainAccessResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ExplainAccessResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Access/ExplainAccess",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/ExplainAccess");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Access", "ExplainAccess"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "ExplainAccess"));
             self.inner.unary(req, path, codec).await
         }
         /// Needs `ManageAccess`.
@@ -3363,68 +2708,41 @@ pub mod access_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Access/SetAccessMode",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/SetAccessMode");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Access", "SetAccessMode"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "SetAccessMode"));
             self.inner.unary(req, path, codec).await
         }
         /// What each server decides by. Needs `ClusterStatus`.
         pub async fn access_status(
             &mut self,
             request: impl tonic::IntoRequest<super::AccessStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AccessStatusResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::AccessStatusResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Access/AccessStatus",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/AccessStatus");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Access", "AccessStatus"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "AccessStatus"));
             self.inner.unary(req, path, codec).await
         }
         /// The requests that this server has denied since its start, or would have in `observe`. Needs `ViewAccess`.
         pub async fn list_denied(
             &mut self,
             request: impl tonic::IntoRequest<super::ListDeniedRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListDeniedResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ListDeniedResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Access/ListDenied",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/ListDenied");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Access", "ListDenied"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "ListDenied"));
             self.inner.unary(req, path, codec).await
         }
         /// These two need `ManageAccess`.
@@ -3435,18 +2753,11 @@ pub mod access_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Access/PutRole",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/PutRole");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Access", "PutRole"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "PutRole"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn remove_role(
@@ -3456,43 +2767,26 @@ pub mod access_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Access/RemoveRole",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/RemoveRole");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Access", "RemoveRole"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "RemoveRole"));
             self.inner.unary(req, path, codec).await
         }
         /// Needs `ViewAccess`.
         pub async fn list_roles(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRolesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListRolesResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ListRolesResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Access/ListRoles",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/ListRoles");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Access", "ListRoles"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "ListRoles"));
             self.inner.unary(req, path, codec).await
         }
         /// These two need `ManageUsers`. Only a superuser changes a superuser.
@@ -3503,18 +2797,11 @@ pub mod access_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Access/PutUser",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/PutUser");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Access", "PutUser"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "PutUser"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn remove_user(
@@ -3524,43 +2811,26 @@ pub mod access_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Access/RemoveUser",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/RemoveUser");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Access", "RemoveUser"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "RemoveUser"));
             self.inner.unary(req, path, codec).await
         }
         /// Needs `ViewAccess`.
         pub async fn list_users(
             &mut self,
             request: impl tonic::IntoRequest<super::ListUsersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListUsersResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ListUsersResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Access/ListUsers",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/ListUsers");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Access", "ListUsers"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "ListUsers"));
             self.inner.unary(req, path, codec).await
         }
         /// These two need `ManageQuotas`.
@@ -3571,18 +2841,11 @@ pub mod access_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Access/PutQuota",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/PutQuota");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Access", "PutQuota"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "PutQuota"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn remove_quota(
@@ -3592,80 +2855,47 @@ pub mod access_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Access/RemoveQuota",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/RemoveQuota");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Access", "RemoveQuota"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "RemoveQuota"));
             self.inner.unary(req, path, codec).await
         }
         /// These two need `ViewAccess`.
         pub async fn list_quotas(
             &mut self,
             request: impl tonic::IntoRequest<super::ListQuotasRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListQuotasResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ListQuotasResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Access/ListQuotas",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/ListQuotas");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Access", "ListQuotas"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "ListQuotas"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn explain_quota(
             &mut self,
             request: impl tonic::IntoRequest<super::ExplainQuotaRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ExplainQuotaResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ExplainQuotaResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Access/ExplainQuota",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/ExplainQuota");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Access", "ExplainQuota"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "ExplainQuota"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod access_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with AccessServer.
     #[async_trait]
@@ -3684,18 +2914,12 @@ pub mod access_server {
         async fn list_policy(
             &self,
             request: tonic::Request<super::ListPolicyRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListPolicyResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListPolicyResponse>, tonic::Status>;
         /// Without `ViewAccess`, the caller can ask only about itself, and gets no rule.
         async fn explain_access(
             &self,
             request: tonic::Request<super::ExplainAccessRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ExplainAccessResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ExplainAccessResponse>, tonic::Status>;
         /// Needs `ManageAccess`.
         async fn set_access_mode(
             &self,
@@ -3705,18 +2929,12 @@ pub mod access_server {
         async fn access_status(
             &self,
             request: tonic::Request<super::AccessStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AccessStatusResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::AccessStatusResponse>, tonic::Status>;
         /// The requests that this server has denied since its start, or would have in `observe`. Needs `ViewAccess`.
         async fn list_denied(
             &self,
             request: tonic::Request<super::ListDeniedRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListDeniedResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListDeniedResponse>, tonic::Status>;
         /// These two need `ManageAccess`.
         async fn put_role(
             &self,
@@ -3730,10 +2948,7 @@ pub mod access_server {
         async fn list_roles(
             &self,
             request: tonic::Request<super::ListRolesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListRolesResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListRolesResponse>, tonic::Status>;
         /// These two need `ManageUsers`. Only a superuser changes a superuser.
         async fn put_user(
             &self,
@@ -3747,10 +2962,7 @@ pub mod access_server {
         async fn list_users(
             &self,
             request: tonic::Request<super::ListUsersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListUsersResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListUsersResponse>, tonic::Status>;
         /// These two need `ManageQuotas`.
         async fn put_quota(
             &self,
@@ -3764,17 +2976,11 @@ pub mod access_server {
         async fn list_quotas(
             &self,
             request: tonic::Request<super::ListQuotasRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListQuotasResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListQuotasResponse>, tonic::Status>;
         async fn explain_quota(
             &self,
             request: tonic::Request<super::ExplainQuotaRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ExplainQuotaResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ExplainQuotaResponse>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct AccessServer<T> {
@@ -3797,10 +3003,7 @@ pub mod access_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -3844,10 +3047,7 @@ pub mod access_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -3855,21 +3055,12 @@ pub mod access_server {
                 "/liftbridge.v1.Access/AddPolicy" => {
                     #[allow(non_camel_case_types)]
                     struct AddPolicySvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::ChangePolicy>
-                    for AddPolicySvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::ChangePolicy> for AddPolicySvc<T> {
                         type Response = super::PolicyChanged;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ChangePolicy>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ChangePolicy>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::add_policy(&inner, request).await
-                            };
+                            let fut = async move { <T as Access>::add_policy(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -3882,14 +3073,8 @@ pub mod access_server {
                         let method = AddPolicySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -3898,21 +3083,12 @@ pub mod access_server {
                 "/liftbridge.v1.Access/RevokePolicy" => {
                     #[allow(non_camel_case_types)]
                     struct RevokePolicySvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::ChangePolicy>
-                    for RevokePolicySvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::ChangePolicy> for RevokePolicySvc<T> {
                         type Response = super::PolicyChanged;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ChangePolicy>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ChangePolicy>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::revoke_policy(&inner, request).await
-                            };
+                            let fut = async move { <T as Access>::revoke_policy(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -3925,14 +3101,8 @@ pub mod access_server {
                         let method = RevokePolicySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -3941,21 +3111,12 @@ pub mod access_server {
                 "/liftbridge.v1.Access/ListPolicy" => {
                     #[allow(non_camel_case_types)]
                     struct ListPolicySvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::ListPolicyRequest>
-                    for ListPolicySvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::ListPolicyRequest> for ListPolicySvc<T> {
                         type Response = super::ListPolicyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListPolicyRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ListPolicyRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::list_policy(&inner, request).await
-                            };
+                            let fut = async move { <T as Access>::list_policy(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -3968,14 +3129,8 @@ pub mod access_server {
                         let method = ListPolicySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -3984,23 +3139,12 @@ pub mod access_server {
                 "/liftbridge.v1.Access/ExplainAccess" => {
                     #[allow(non_camel_case_types)]
                     struct ExplainAccessSvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<super::ExplainAccessRequest>
-                    for ExplainAccessSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::ExplainAccessRequest> for ExplainAccessSvc<T> {
                         type Response = super::ExplainAccessResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ExplainAccessRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ExplainAccessRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::explain_access(&inner, request).await
-                            };
+                            let fut = async move { <T as Access>::explain_access(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -4013,14 +3157,8 @@ pub mod access_server {
                         let method = ExplainAccessSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -4029,23 +3167,12 @@ pub mod access_server {
                 "/liftbridge.v1.Access/SetAccessMode" => {
                     #[allow(non_camel_case_types)]
                     struct SetAccessModeSvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<super::SetAccessModeRequest>
-                    for SetAccessModeSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::SetAccessModeRequest> for SetAccessModeSvc<T> {
                         type Response = super::PolicyChanged;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SetAccessModeRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::SetAccessModeRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::set_access_mode(&inner, request).await
-                            };
+                            let fut = async move { <T as Access>::set_access_mode(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -4058,14 +3185,8 @@ pub mod access_server {
                         let method = SetAccessModeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -4074,23 +3195,12 @@ pub mod access_server {
                 "/liftbridge.v1.Access/AccessStatus" => {
                     #[allow(non_camel_case_types)]
                     struct AccessStatusSvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<super::AccessStatusRequest>
-                    for AccessStatusSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::AccessStatusRequest> for AccessStatusSvc<T> {
                         type Response = super::AccessStatusResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AccessStatusRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::AccessStatusRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::access_status(&inner, request).await
-                            };
+                            let fut = async move { <T as Access>::access_status(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -4103,14 +3213,8 @@ pub mod access_server {
                         let method = AccessStatusSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -4119,21 +3223,12 @@ pub mod access_server {
                 "/liftbridge.v1.Access/ListDenied" => {
                     #[allow(non_camel_case_types)]
                     struct ListDeniedSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::ListDeniedRequest>
-                    for ListDeniedSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::ListDeniedRequest> for ListDeniedSvc<T> {
                         type Response = super::ListDeniedResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListDeniedRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ListDeniedRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::list_denied(&inner, request).await
-                            };
+                            let fut = async move { <T as Access>::list_denied(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -4146,14 +3241,8 @@ pub mod access_server {
                         let method = ListDeniedSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -4162,21 +3251,12 @@ pub mod access_server {
                 "/liftbridge.v1.Access/PutRole" => {
                     #[allow(non_camel_case_types)]
                     struct PutRoleSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::PutRoleRequest>
-                    for PutRoleSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::PutRoleRequest> for PutRoleSvc<T> {
                         type Response = super::PolicyChanged;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PutRoleRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::PutRoleRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::put_role(&inner, request).await
-                            };
+                            let fut = async move { <T as Access>::put_role(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -4189,14 +3269,8 @@ pub mod access_server {
                         let method = PutRoleSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -4205,23 +3279,12 @@ pub mod access_server {
                 "/liftbridge.v1.Access/RemoveRole" => {
                     #[allow(non_camel_case_types)]
                     struct RemoveRoleSvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<super::RemoveNamedRequest>
-                    for RemoveRoleSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::RemoveNamedRequest> for RemoveRoleSvc<T> {
                         type Response = super::PolicyChanged;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveNamedRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::RemoveNamedRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::remove_role(&inner, request).await
-                            };
+                            let fut = async move { <T as Access>::remove_role(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -4234,14 +3297,8 @@ pub mod access_server {
                         let method = RemoveRoleSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -4250,21 +3307,12 @@ pub mod access_server {
                 "/liftbridge.v1.Access/ListRoles" => {
                     #[allow(non_camel_case_types)]
                     struct ListRolesSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::ListRolesRequest>
-                    for ListRolesSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::ListRolesRequest> for ListRolesSvc<T> {
                         type Response = super::ListRolesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListRolesRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ListRolesRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::list_roles(&inner, request).await
-                            };
+                            let fut = async move { <T as Access>::list_roles(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -4277,14 +3325,8 @@ pub mod access_server {
                         let method = ListRolesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -4293,21 +3335,12 @@ pub mod access_server {
                 "/liftbridge.v1.Access/PutUser" => {
                     #[allow(non_camel_case_types)]
                     struct PutUserSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::PutUserRequest>
-                    for PutUserSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::PutUserRequest> for PutUserSvc<T> {
                         type Response = super::PolicyChanged;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PutUserRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::PutUserRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::put_user(&inner, request).await
-                            };
+                            let fut = async move { <T as Access>::put_user(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -4320,14 +3353,8 @@ pub mod access_server {
                         let method = PutUserSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -4336,23 +3363,12 @@ pub mod access_server {
                 "/liftbridge.v1.Access/RemoveUser" => {
                     #[allow(non_camel_case_types)]
                     struct RemoveUserSvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<super::RemoveNamedRequest>
-                    for RemoveUserSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::RemoveNamedRequest> for RemoveUserSvc<T> {
                         type Response = super::PolicyChanged;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveNamedRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::RemoveNamedRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::remove_user(&inner, request).await
-                            };
+                            let fut = async move { <T as Access>::remove_user(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -4365,14 +3381,8 @@ pub mod access_server {
                         let method = RemoveUserSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -4381,21 +3391,12 @@ pub mod access_server {
                 "/liftbridge.v1.Access/ListUsers" => {
                     #[allow(non_camel_case_types)]
                     struct ListUsersSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::ListUsersRequest>
-                    for ListUsersSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::ListUsersRequest> for ListUsersSvc<T> {
                         type Response = super::ListUsersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListUsersRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ListUsersRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::list_users(&inner, request).await
-                            };
+                            let fut = async move { <T as Access>::list_users(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -4408,14 +3409,8 @@ pub mod access_server {
                         let method = ListUsersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -4424,21 +3419,12 @@ pub mod access_server {
                 "/liftbridge.v1.Access/PutQuota" => {
                     #[allow(non_camel_case_types)]
                     struct PutQuotaSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::Quota>
-                    for PutQuotaSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::Quota> for PutQuotaSvc<T> {
                         type Response = super::PolicyChanged;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Quota>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::Quota>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::put_quota(&inner, request).await
-                            };
+                            let fut = async move { <T as Access>::put_quota(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -4451,14 +3437,8 @@ pub mod access_server {
                         let method = PutQuotaSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -4467,23 +3447,12 @@ pub mod access_server {
                 "/liftbridge.v1.Access/RemoveQuota" => {
                     #[allow(non_camel_case_types)]
                     struct RemoveQuotaSvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<super::RemoveQuotaRequest>
-                    for RemoveQuotaSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::RemoveQuotaRequest> for RemoveQuotaSvc<T> {
                         type Response = super::PolicyChanged;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveQuotaRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::RemoveQuotaRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::remove_quota(&inner, request).await
-                            };
+                            let fut = async move { <T as Access>::remove_quota(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -4496,14 +3465,8 @@ pub mod access_server {
                         let method = RemoveQuotaSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -4512,21 +3475,12 @@ pub mod access_server {
                 "/liftbridge.v1.Access/ListQuotas" => {
                     #[allow(non_camel_case_types)]
                     struct ListQuotasSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::ListQuotasRequest>
-                    for ListQuotasSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::ListQuotasRequest> for ListQuotasSvc<T> {
                         type Response = super::ListQuotasResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListQuotasRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ListQuotasRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::list_quotas(&inner, request).await
-                            };
+                            let fut = async move { <T as Access>::list_quotas(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -4539,14 +3493,8 @@ pub mod access_server {
                         let method = ListQuotasSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -4555,23 +3503,12 @@ pub mod access_server {
                 "/liftbridge.v1.Access/ExplainQuota" => {
                     #[allow(non_camel_case_types)]
                     struct ExplainQuotaSvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<super::ExplainQuotaRequest>
-                    for ExplainQuotaSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::ExplainQuotaRequest> for ExplainQuotaSvc<T> {
                         type Response = super::ExplainQuotaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ExplainQuotaRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ExplainQuotaRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::explain_quota(&inner, request).await
-                            };
+                            let fut = async move { <T as Access>::explain_quota(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -4584,38 +3521,20 @@ pub mod access_server {
                         let method = ExplainQuotaSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -4644,7 +3563,7 @@ pub struct MetadataCommand {
     pub version: u32,
     #[prost(
         oneof = "metadata_command::Command",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54"
     )]
     pub command: ::core::option::Option<metadata_command::Command>,
 }
@@ -4761,6 +3680,17 @@ pub mod metadata_command {
         ReportLoss(super::ReportLossCommand),
         #[prost(message, tag = "49")]
         MarkInternal(super::MarkInternalCommand),
+        /// These need feature level 21.
+        #[prost(message, tag = "50")]
+        QueueMoves(super::QueueMovesCommand),
+        #[prost(message, tag = "51")]
+        CancelMoves(super::CancelMovesCommand),
+        #[prost(message, tag = "52")]
+        SetBalancing(super::SetBalancingCommand),
+        #[prost(message, tag = "53")]
+        SetDisk(super::SetDiskCommand),
+        #[prost(message, tag = "54")]
+        ChangePartitions(super::ChangePartitionsCommand),
     }
 }
 /// Raises the feature level although some servers hold it.
@@ -5295,6 +4225,9 @@ pub struct MetadataState {
     pub links: ::prost::alloc::vec::Vec<LinkEntryState>,
     #[prost(message, repeated, tag = "16")]
     pub linked_streams: ::prost::alloc::vec::Vec<LinkedStreamState>,
+    /// Absent if everything in it has its default, as it has below feature level 21.
+    #[prost(message, optional, tag = "17")]
+    pub placement: ::core::option::Option<PlacementState>,
 }
 /// Activity events that are not published yet.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5498,6 +4431,9 @@ pub struct BrokerState {
     pub maintenance: bool,
     #[prost(bool, tag = "14")]
     pub stopping: bool,
+    /// Absent if the broker has reported nothing about its disk.
+    #[prost(message, optional, tag = "15")]
+    pub disk: ::core::option::Option<BrokerDiskState>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StreamState {
@@ -5632,7 +4568,7 @@ pub struct RaftReset {
 /// A change of the raft group's members. It is stored as the context of a membership entry.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MembershipChange {
-    #[prost(oneof = "membership_change::Change", tags = "1, 2, 3")]
+    #[prost(oneof = "membership_change::Change", tags = "1, 2, 3, 4")]
     pub change: ::core::option::Option<membership_change::Change>,
 }
 /// Nested message and enum types in `MembershipChange`.
@@ -5646,6 +4582,9 @@ pub mod membership_change {
         Promote(u64),
         #[prost(uint64, tag = "3")]
         Remove(u64),
+        /// A voter becomes a learner. Needs feature level 21.
+        #[prost(uint64, tag = "4")]
+        Demote(u64),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6011,6 +4950,138 @@ pub struct ChangeLinkedCommand {
     #[prost(message, optional, tag = "5")]
     pub changes: ::core::option::Option<StreamOverrides>,
 }
+/// A partition that moves to other brokers.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReplicaMoveState {
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<PartitionName>,
+    #[prost(string, repeated, tag = "2")]
+    pub from: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "3")]
+    pub to: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The name of the reason, such as `drain`.
+    #[prost(string, tag = "4")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(bool, tag = "5")]
+    pub running: bool,
+    /// Whether the cluster has planned it without an operator.
+    #[prost(bool, tag = "6")]
+    pub automatic: bool,
+}
+/// Adds moves to the queue.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueMovesCommand {
+    #[prost(message, repeated, tag = "1")]
+    pub moves: ::prost::alloc::vec::Vec<ReplicaMoveState>,
+}
+/// Ends moves before they are complete.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelMovesCommand {
+    #[prost(oneof = "cancel_moves_command::Selection", tags = "1, 2, 3, 4, 5")]
+    pub selection: ::core::option::Option<cancel_moves_command::Selection>,
+}
+/// Nested message and enum types in `CancelMovesCommand`.
+pub mod cancel_moves_command {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Selection {
+        #[prost(bool, tag = "1")]
+        All(bool),
+        #[prost(uint64, tag = "2")]
+        StreamId(u64),
+        #[prost(message, tag = "3")]
+        Partition(super::PartitionName),
+        #[prost(string, tag = "4")]
+        ToBroker(::prost::alloc::string::String),
+        #[prost(bool, tag = "5")]
+        QueuedAutomatic(bool),
+    }
+}
+/// Changes the settings of balancing. An absent field keeps its value.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetBalancingCommand {
+    #[prost(bool, optional, tag = "1")]
+    pub on: ::core::option::Option<bool>,
+    /// 0 = no limit.
+    #[prost(uint64, optional, tag = "2")]
+    pub bytes_per_second: ::core::option::Option<u64>,
+    #[prost(uint32, optional, tag = "3")]
+    pub moves_per_server: ::core::option::Option<u32>,
+}
+/// What the cluster knows about the disk of a broker.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokerDiskState {
+    /// 0 = normal, 1 = slow, 2 = hung.
+    #[prost(uint32, tag = "1")]
+    pub speed: u32,
+    #[prost(bool, tag = "2")]
+    pub full: bool,
+    /// Absent if the space is unknown.
+    #[prost(uint64, optional, tag = "3")]
+    pub capacity_bytes: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "4")]
+    pub used_bytes: u64,
+}
+/// The disk of a broker has changed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetDiskCommand {
+    #[prost(message, optional, tag = "1")]
+    pub broker: ::core::option::Option<BrokerLife>,
+    #[prost(message, optional, tag = "2")]
+    pub disk: ::core::option::Option<BrokerDiskState>,
+}
+/// One change that the leader of a partition asks for.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PartitionChangeCommand {
+    #[prost(oneof = "partition_change_command::Change", tags = "1, 2, 3")]
+    pub change: ::core::option::Option<partition_change_command::Change>,
+}
+/// Nested message and enum types in `PartitionChangeCommand`.
+pub mod partition_change_command {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Change {
+        #[prost(message, tag = "1")]
+        InSync(super::ChangeInSyncCommand),
+        #[prost(message, tag = "2")]
+        Leader(super::MoveLeaderCommand),
+        #[prost(message, tag = "3")]
+        GiveWay(super::GiveWayCommand),
+    }
+}
+/// Changes many partitions in one entry.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangePartitionsCommand {
+    #[prost(message, repeated, tag = "1")]
+    pub changes: ::prost::alloc::vec::Vec<PartitionChangeCommand>,
+}
+/// A partition whose replicas or preferred leader an operator has chosen.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PinnedPartitionState {
+    #[prost(uint64, tag = "1")]
+    pub stream_id: u64,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+}
+/// The moves of replicas, and the settings of balancing.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PlacementState {
+    #[prost(bool, tag = "1")]
+    pub balancing: bool,
+    /// 0 = no limit.
+    #[prost(uint64, tag = "2")]
+    pub bytes_per_second: u64,
+    #[prost(uint32, tag = "3")]
+    pub moves_per_server: u32,
+    #[prost(message, repeated, tag = "4")]
+    pub moves: ::prost::alloc::vec::Vec<ReplicaMoveState>,
+    #[prost(message, repeated, tag = "5")]
+    pub pinned: ::prost::alloc::vec::Vec<PinnedPartitionState>,
+    /// The index at which an operator last cancelled moves.
+    #[prost(uint64, tag = "6")]
+    pub cancelled_at: u64,
+    /// Whether only a few servers vote unless the configuration names a number.
+    #[prost(bool, tag = "7")]
+    pub few_voters: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RaftMessage {
     /// The kinds are listed in the codec of `metadata-raft`.
@@ -6166,6 +5237,118 @@ pub struct RejectedLastInSync {
     pub broker: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub partitions: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListMovesRequest {}
+/// Figures that are not known are absent.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListMovesResponse {
+    /// Running moves come first. The list is bounded, and has only streams that the client may see. The counts have all.
+    #[prost(message, repeated, tag = "1")]
+    pub moves: ::prost::alloc::vec::Vec<ListedMove>,
+    #[prost(uint64, tag = "2")]
+    pub running: u64,
+    #[prost(uint64, tag = "3")]
+    pub queued: u64,
+    #[prost(uint64, optional, tag = "4")]
+    pub bytes_left: ::core::option::Option<u64>,
+    /// The measured rate of all moves together.
+    #[prost(uint64, optional, tag = "5")]
+    pub bytes_per_second: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "6")]
+    pub time_left_ms: ::core::option::Option<u64>,
+    #[prost(message, optional, tag = "7")]
+    pub settings: ::core::option::Option<BalancingSettings>,
+    #[prost(message, repeated, tag = "8")]
+    pub drains: ::prost::alloc::vec::Vec<DrainProgress>,
+    /// The number of leaderships that are about to go to a better leader.
+    #[prost(uint64, tag = "9")]
+    pub leaderships_to_move: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListedMove {
+    #[prost(message, optional, tag = "1")]
+    pub plan: ::core::option::Option<ReplicaMove>,
+    /// The move waits until its servers take part in fewer moves.
+    #[prost(bool, tag = "2")]
+    pub queued: bool,
+    #[prost(uint64, optional, tag = "3")]
+    pub bytes_copied: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "4")]
+    pub time_left_ms: ::core::option::Option<u64>,
+    /// What has to happen next, in words.
+    #[prost(string, tag = "5")]
+    pub waits_for: ::prost::alloc::string::String,
+}
+/// How far the drain of one server has come.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DrainProgress {
+    #[prost(string, tag = "1")]
+    pub server: ::prost::alloc::string::String,
+    /// The partitions that it still keeps, and those of them that no move takes away.
+    #[prost(uint32, tag = "2")]
+    pub partitions_kept: u32,
+    #[prost(uint32, tag = "3")]
+    pub partitions_staying: u32,
+    /// It still votes, and is about to give up its vote.
+    #[prost(bool, tag = "4")]
+    pub gives_up_vote: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelMovesRequest {
+    /// Absent: all streams.
+    #[prost(string, optional, tag = "1")]
+    pub stream: ::core::option::Option<::prost::alloc::string::String>,
+    /// Only with a stream. Absent: all of its partitions.
+    #[prost(int32, optional, tag = "2")]
+    pub partition: ::core::option::Option<i32>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeBalancingRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeBalancingResponse {
+    #[prost(message, optional, tag = "1")]
+    pub settings: ::core::option::Option<BalancingSettings>,
+    /// Why automatic balancing does nothing now.
+    #[prost(string, optional, tag = "2")]
+    pub waits_for: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "3")]
+    pub troubles: ::prost::alloc::vec::Vec<PlacementTrouble>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlacementTrouble {
+    /// The same name as in the metrics.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+    /// What is wrong, and what to do.
+    #[prost(string, tag = "3")]
+    pub text: ::prost::alloc::string::String,
+}
+/// Absent fields are not changed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetBalancingRequest {
+    #[prost(bool, optional, tag = "1")]
+    pub on: ::core::option::Option<bool>,
+    /// 0 removes the limit.
+    #[prost(uint64, optional, tag = "2")]
+    pub bytes_per_second: ::core::option::Option<u64>,
+    /// At least 1.
+    #[prost(uint32, optional, tag = "3")]
+    pub moves_per_server: ::core::option::Option<u32>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BalancingSettings {
+    /// Whether the cluster moves replicas by itself.
+    #[prost(bool, tag = "1")]
+    pub on: bool,
+    /// The most that each server sends for moves, and the most that each receives. Absent: there is no limit.
+    #[prost(uint64, optional, tag = "2")]
+    pub bytes_per_second: ::core::option::Option<u64>,
+    /// The most running moves in which one server takes part.
+    #[prost(uint32, tag = "3")]
+    pub moves_per_server: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SeekGroupRequest {
@@ -6405,7 +5588,7 @@ pub struct ReportRequest {
     #[prost(uint64, tag = "7")]
     pub index: u64,
     /// An older release ignores this, and goes by `with_use`.
-    #[prost(oneof = "report_request::Topic", tags = "2, 3, 4, 5, 6")]
+    #[prost(oneof = "report_request::Topic", tags = "2, 3, 4, 5, 6, 8, 9")]
     pub topic: ::core::option::Option<report_request::Topic>,
 }
 /// Nested message and enum types in `ReportRequest`.
@@ -6426,6 +5609,12 @@ pub mod report_request {
         KafkaGroup(::prost::alloc::string::String),
         #[prost(bool, tag = "6")]
         Settings(bool),
+        /// The sizes of the partitions that the server leads.
+        #[prost(bool, tag = "8")]
+        Sizes(bool),
+        /// The sizes of its replicas of the partitions that move, and what it sends for them.
+        #[prost(bool, tag = "9")]
+        Moves(bool),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6470,6 +5659,43 @@ pub struct ServerReport {
     /// The Git commit that it was built from.
     #[prost(string, optional, tag = "17")]
     pub revision: ::core::option::Option<::prost::alloc::string::String>,
+    /// Only for the topics `sizes` and `moves`. A replica whose log is not open is left out.
+    #[prost(message, repeated, tag = "18")]
+    pub sizes: ::prost::alloc::vec::Vec<ReportedSize>,
+    /// Only for the topic `moves`.
+    #[prost(message, optional, tag = "19")]
+    pub move_traffic: ::core::option::Option<ReportedMoveTraffic>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportedSize {
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<AskedPartition>,
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+}
+/// What a server has lately sent to the replicas that moves add.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportedMoveTraffic {
+    #[prost(uint64, optional, tag = "1")]
+    pub bytes_per_second: ::core::option::Option<u64>,
+    /// A copy had to wait for the limit.
+    #[prost(bool, tag = "2")]
+    pub is_throttled: bool,
+    #[prost(message, repeated, tag = "3")]
+    pub copies: ::prost::alloc::vec::Vec<ReportedCopy>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportedCopy {
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<AskedPartition>,
+    /// The receiver.
+    #[prost(string, tag = "2")]
+    pub server: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub sent_bytes_per_second: u64,
+    /// How fast the leader's log grows.
+    #[prost(uint64, tag = "4")]
+    pub written_bytes_per_second: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StreamDetails {
@@ -6739,15 +5965,9 @@ impl UpgradeState {
 }
 /// Generated client implementations.
 pub mod operations_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     #[derive(Debug, Clone)]
     pub struct OperationsClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -6778,22 +5998,16 @@ pub mod operations_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> OperationsClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> OperationsClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             OperationsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -6832,25 +6046,15 @@ pub mod operations_client {
         pub async fn describe_servers(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeServersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeServersResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::DescribeServersResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Operations/DescribeServers",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/DescribeServers");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Operations", "DescribeServers"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "DescribeServers"));
             self.inner.unary(req, path, codec).await
         }
         /// Raises the feature level to the highest that all servers understand. Older releases refuse the data from then on.
@@ -6858,25 +6062,15 @@ pub mod operations_client {
         pub async fn finalize_upgrade(
             &mut self,
             request: impl tonic::IntoRequest<super::FinalizeUpgradeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeServersResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::DescribeServersResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Operations/FinalizeUpgrade",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/FinalizeUpgrade");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Operations", "FinalizeUpgrade"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "FinalizeUpgrade"));
             self.inner.unary(req, path, codec).await
         }
         /// A server in maintenance keeps its replicas, and leads only partitions that no other server can lead. Any server
@@ -6884,127 +6078,75 @@ pub mod operations_client {
         pub async fn set_maintenance(
             &mut self,
             request: impl tonic::IntoRequest<super::SetMaintenanceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetMaintenanceResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::SetMaintenanceResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Operations/SetMaintenance",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/SetMaintenance");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Operations", "SetMaintenance"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "SetMaintenance"));
             self.inner.unary(req, path, codec).await
         }
         /// The settings of the called server. Secrets are replaced.
         pub async fn show_settings(
             &mut self,
             request: impl tonic::IntoRequest<super::ShowSettingsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ShowSettingsResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ShowSettingsResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Operations/ShowSettings",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/ShowSettings");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Operations", "ShowSettings"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "ShowSettings"));
             self.inner.unary(req, path, codec).await
         }
         /// Changes the log levels of the called server for a while. INVALID_ARGUMENT: the text says what is wrong.
         pub async fn set_log_levels(
             &mut self,
             request: impl tonic::IntoRequest<super::SetLogLevelsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetLogLevelsResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::SetLogLevelsResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Operations/SetLogLevels",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/SetLogLevels");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Operations", "SetLogLevels"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "SetLogLevels"));
             self.inner.unary(req, path, codec).await
         }
         /// The metrics, the newest log lines and the state of the process of the called server. It needs no majority.
         pub async fn diagnose(
             &mut self,
             request: impl tonic::IntoRequest<super::DiagnoseRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DiagnoseResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::DiagnoseResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Operations/Diagnose",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/Diagnose");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Operations", "Diagnose"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "Diagnose"));
             self.inner.unary(req, path, codec).await
         }
         /// The names of producers, in pages. Any server answers.
         pub async fn list_producer_names(
             &mut self,
             request: impl tonic::IntoRequest<super::ListProducerNamesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListProducerNamesResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ListProducerNamesResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Operations/ListProducerNames",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/ListProducerNames");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("liftbridge.v1.Operations", "ListProducerNames"),
-                );
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "ListProducerNames"));
             self.inner.unary(req, path, codec).await
         }
         /// Gives names of producers to another user, or frees them. Any server answers once the change is committed.
@@ -7012,27 +6154,15 @@ pub mod operations_client {
         pub async fn release_producer_names(
             &mut self,
             request: impl tonic::IntoRequest<super::ReleaseProducerNamesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReleaseProducerNamesResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ReleaseProducerNamesResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Operations/ReleaseProducerNames",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/ReleaseProducerNames");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("liftbridge.v1.Operations", "ReleaseProducerNames"),
-                );
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "ReleaseProducerNames"));
             self.inner.unary(req, path, codec).await
         }
         /// Moves a group without members. All partitions are checked before the first one changes. Any server answers.
@@ -7045,18 +6175,11 @@ pub mod operations_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Operations/SeekGroup",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/SeekGroup");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Operations", "SeekGroup"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "SeekGroup"));
             self.inner.unary(req, path, codec).await
         }
         /// How many messages wait for a reader at some positions, as the metrics count them. Any server answers.
@@ -7064,25 +6187,15 @@ pub mod operations_client {
         pub async fn measure_lag(
             &mut self,
             request: impl tonic::IntoRequest<super::MeasureLagRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::MeasureLagResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::MeasureLagResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Operations/MeasureLag",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/MeasureLag");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Operations", "MeasureLag"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "MeasureLag"));
             self.inner.unary(req, path, codec).await
         }
         /// Removes all messages before a position. All partitions are checked before the first one changes. Any server answers.
@@ -7094,81 +6207,111 @@ pub mod operations_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Operations/TrimStream",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/TrimStream");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Operations", "TrimStream"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "TrimStream"));
             self.inner.unary(req, path, codec).await
         }
         /// What a new stream gets if its creator does not choose. Any server answers.
         pub async fn stream_defaults(
             &mut self,
             request: impl tonic::IntoRequest<super::StreamDefaultsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::StreamDefaultsResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::StreamDefaultsResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Operations/StreamDefaults",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/StreamDefaults");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Operations", "StreamDefaults"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "StreamDefaults"));
             self.inner.unary(req, path, codec).await
         }
         /// How much each stream holds that the client may see. Any server answers.
         pub async fn measure_streams(
             &mut self,
             request: impl tonic::IntoRequest<super::MeasureStreamsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::MeasureStreamsResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::MeasureStreamsResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Operations/MeasureStreams",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/MeasureStreams");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Operations", "MeasureStreams"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "MeasureStreams"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The running and queued moves of replicas, with their progress. Any server answers.
+        pub async fn list_moves(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListMovesRequest>,
+        ) -> std::result::Result<tonic::Response<super::ListMovesResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/ListMoves");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "ListMoves"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Cancels moves, so that the old replicas stay, and lists them. Moves that change the number of replicas go on, and a
+        /// drained server stays drained. Any server answers once the change is committed. NOT_FOUND: there is no such stream
+        /// or partition. FAILED_PRECONDITION: the cluster is below feature level 21.
+        pub async fn cancel_moves(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelMovesRequest>,
+        ) -> std::result::Result<tonic::Response<super::MoveReplicasResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/CancelMoves");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "CancelMoves"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The state of automatic balancing, and what is wrong with the placement. Any server answers without asking others.
+        pub async fn describe_balancing(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeBalancingRequest>,
+        ) -> std::result::Result<tonic::Response<super::DescribeBalancingResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/DescribeBalancing");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "DescribeBalancing"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Switches automatic balancing, and limits all moves. Any server answers once the change is committed.
+        /// FAILED_PRECONDITION: the cluster is below feature level 21.
+        pub async fn set_balancing(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetBalancingRequest>,
+        ) -> std::result::Result<tonic::Response<super::BalancingSettings>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/SetBalancing");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "SetBalancing"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod operations_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with OperationsServer.
     #[async_trait]
@@ -7177,69 +6320,45 @@ pub mod operations_server {
         async fn describe_servers(
             &self,
             request: tonic::Request<super::DescribeServersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeServersResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::DescribeServersResponse>, tonic::Status>;
         /// Raises the feature level to the highest that all servers understand. Older releases refuse the data from then on.
         /// Any server answers. FAILED_PRECONDITION: a server is silent or older; the text names it.
         async fn finalize_upgrade(
             &self,
             request: tonic::Request<super::FinalizeUpgradeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeServersResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::DescribeServersResponse>, tonic::Status>;
         /// A server in maintenance keeps its replicas, and leads only partitions that no other server can lead. Any server
         /// answers once the change is committed. NOT_FOUND: there is no such server.
         async fn set_maintenance(
             &self,
             request: tonic::Request<super::SetMaintenanceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetMaintenanceResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::SetMaintenanceResponse>, tonic::Status>;
         /// The settings of the called server. Secrets are replaced.
         async fn show_settings(
             &self,
             request: tonic::Request<super::ShowSettingsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ShowSettingsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ShowSettingsResponse>, tonic::Status>;
         /// Changes the log levels of the called server for a while. INVALID_ARGUMENT: the text says what is wrong.
         async fn set_log_levels(
             &self,
             request: tonic::Request<super::SetLogLevelsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetLogLevelsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::SetLogLevelsResponse>, tonic::Status>;
         /// The metrics, the newest log lines and the state of the process of the called server. It needs no majority.
         async fn diagnose(
             &self,
             request: tonic::Request<super::DiagnoseRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DiagnoseResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::DiagnoseResponse>, tonic::Status>;
         /// The names of producers, in pages. Any server answers.
         async fn list_producer_names(
             &self,
             request: tonic::Request<super::ListProducerNamesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListProducerNamesResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListProducerNamesResponse>, tonic::Status>;
         /// Gives names of producers to another user, or frees them. Any server answers once the change is committed.
         /// NOT_FOUND: there is no such name. FAILED_PRECONDITION: the cluster is below feature level 10.
         async fn release_producer_names(
             &self,
             request: tonic::Request<super::ReleaseProducerNamesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReleaseProducerNamesResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ReleaseProducerNamesResponse>, tonic::Status>;
         /// Moves a group without members. All partitions are checked before the first one changes. Any server answers.
         /// OUT_OF_RANGE: the offset is beyond the end of a partition. FAILED_PRECONDITION: the group has members.
         /// UNIMPLEMENTED: the cluster is below feature level 16.
@@ -7252,10 +6371,7 @@ pub mod operations_server {
         async fn measure_lag(
             &self,
             request: tonic::Request<super::MeasureLagRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::MeasureLagResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::MeasureLagResponse>, tonic::Status>;
         /// Removes all messages before a position. All partitions are checked before the first one changes. Any server answers.
         /// OUT_OF_RANGE: the offset is beyond the end of a partition. FAILED_PRECONDITION: a transaction is open before it.
         async fn trim_stream(
@@ -7266,18 +6382,35 @@ pub mod operations_server {
         async fn stream_defaults(
             &self,
             request: tonic::Request<super::StreamDefaultsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::StreamDefaultsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::StreamDefaultsResponse>, tonic::Status>;
         /// How much each stream holds that the client may see. Any server answers.
         async fn measure_streams(
             &self,
             request: tonic::Request<super::MeasureStreamsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::MeasureStreamsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::MeasureStreamsResponse>, tonic::Status>;
+        /// The running and queued moves of replicas, with their progress. Any server answers.
+        async fn list_moves(
+            &self,
+            request: tonic::Request<super::ListMovesRequest>,
+        ) -> std::result::Result<tonic::Response<super::ListMovesResponse>, tonic::Status>;
+        /// Cancels moves, so that the old replicas stay, and lists them. Moves that change the number of replicas go on, and a
+        /// drained server stays drained. Any server answers once the change is committed. NOT_FOUND: there is no such stream
+        /// or partition. FAILED_PRECONDITION: the cluster is below feature level 21.
+        async fn cancel_moves(
+            &self,
+            request: tonic::Request<super::CancelMovesRequest>,
+        ) -> std::result::Result<tonic::Response<super::MoveReplicasResponse>, tonic::Status>;
+        /// The state of automatic balancing, and what is wrong with the placement. Any server answers without asking others.
+        async fn describe_balancing(
+            &self,
+            request: tonic::Request<super::DescribeBalancingRequest>,
+        ) -> std::result::Result<tonic::Response<super::DescribeBalancingResponse>, tonic::Status>;
+        /// Switches automatic balancing, and limits all moves. Any server answers once the change is committed.
+        /// FAILED_PRECONDITION: the cluster is below feature level 21.
+        async fn set_balancing(
+            &self,
+            request: tonic::Request<super::SetBalancingRequest>,
+        ) -> std::result::Result<tonic::Response<super::BalancingSettings>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct OperationsServer<T> {
@@ -7300,10 +6433,7 @@ pub mod operations_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -7347,10 +6477,7 @@ pub mod operations_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -7358,23 +6485,12 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/DescribeServers" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeServersSvc<T: Operations>(pub Arc<T>);
-                    impl<
-                        T: Operations,
-                    > tonic::server::UnaryService<super::DescribeServersRequest>
-                    for DescribeServersSvc<T> {
+                    impl<T: Operations> tonic::server::UnaryService<super::DescribeServersRequest> for DescribeServersSvc<T> {
                         type Response = super::DescribeServersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeServersRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::DescribeServersRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Operations>::describe_servers(&inner, request).await
-                            };
+                            let fut = async move { <T as Operations>::describe_servers(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -7387,14 +6503,8 @@ pub mod operations_server {
                         let method = DescribeServersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -7403,23 +6513,12 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/FinalizeUpgrade" => {
                     #[allow(non_camel_case_types)]
                     struct FinalizeUpgradeSvc<T: Operations>(pub Arc<T>);
-                    impl<
-                        T: Operations,
-                    > tonic::server::UnaryService<super::FinalizeUpgradeRequest>
-                    for FinalizeUpgradeSvc<T> {
+                    impl<T: Operations> tonic::server::UnaryService<super::FinalizeUpgradeRequest> for FinalizeUpgradeSvc<T> {
                         type Response = super::DescribeServersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FinalizeUpgradeRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::FinalizeUpgradeRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Operations>::finalize_upgrade(&inner, request).await
-                            };
+                            let fut = async move { <T as Operations>::finalize_upgrade(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -7432,14 +6531,8 @@ pub mod operations_server {
                         let method = FinalizeUpgradeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -7448,23 +6541,12 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/SetMaintenance" => {
                     #[allow(non_camel_case_types)]
                     struct SetMaintenanceSvc<T: Operations>(pub Arc<T>);
-                    impl<
-                        T: Operations,
-                    > tonic::server::UnaryService<super::SetMaintenanceRequest>
-                    for SetMaintenanceSvc<T> {
+                    impl<T: Operations> tonic::server::UnaryService<super::SetMaintenanceRequest> for SetMaintenanceSvc<T> {
                         type Response = super::SetMaintenanceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SetMaintenanceRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::SetMaintenanceRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Operations>::set_maintenance(&inner, request).await
-                            };
+                            let fut = async move { <T as Operations>::set_maintenance(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -7477,14 +6559,8 @@ pub mod operations_server {
                         let method = SetMaintenanceSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -7493,23 +6569,12 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/ShowSettings" => {
                     #[allow(non_camel_case_types)]
                     struct ShowSettingsSvc<T: Operations>(pub Arc<T>);
-                    impl<
-                        T: Operations,
-                    > tonic::server::UnaryService<super::ShowSettingsRequest>
-                    for ShowSettingsSvc<T> {
+                    impl<T: Operations> tonic::server::UnaryService<super::ShowSettingsRequest> for ShowSettingsSvc<T> {
                         type Response = super::ShowSettingsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ShowSettingsRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ShowSettingsRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Operations>::show_settings(&inner, request).await
-                            };
+                            let fut = async move { <T as Operations>::show_settings(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -7522,14 +6587,8 @@ pub mod operations_server {
                         let method = ShowSettingsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -7538,23 +6597,12 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/SetLogLevels" => {
                     #[allow(non_camel_case_types)]
                     struct SetLogLevelsSvc<T: Operations>(pub Arc<T>);
-                    impl<
-                        T: Operations,
-                    > tonic::server::UnaryService<super::SetLogLevelsRequest>
-                    for SetLogLevelsSvc<T> {
+                    impl<T: Operations> tonic::server::UnaryService<super::SetLogLevelsRequest> for SetLogLevelsSvc<T> {
                         type Response = super::SetLogLevelsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SetLogLevelsRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::SetLogLevelsRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Operations>::set_log_levels(&inner, request).await
-                            };
+                            let fut = async move { <T as Operations>::set_log_levels(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -7567,14 +6615,8 @@ pub mod operations_server {
                         let method = SetLogLevelsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -7583,23 +6625,12 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/Diagnose" => {
                     #[allow(non_camel_case_types)]
                     struct DiagnoseSvc<T: Operations>(pub Arc<T>);
-                    impl<
-                        T: Operations,
-                    > tonic::server::UnaryService<super::DiagnoseRequest>
-                    for DiagnoseSvc<T> {
+                    impl<T: Operations> tonic::server::UnaryService<super::DiagnoseRequest> for DiagnoseSvc<T> {
                         type Response = super::DiagnoseResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DiagnoseRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::DiagnoseRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Operations>::diagnose(&inner, request).await
-                            };
+                            let fut = async move { <T as Operations>::diagnose(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -7612,14 +6643,8 @@ pub mod operations_server {
                         let method = DiagnoseSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -7628,24 +6653,12 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/ListProducerNames" => {
                     #[allow(non_camel_case_types)]
                     struct ListProducerNamesSvc<T: Operations>(pub Arc<T>);
-                    impl<
-                        T: Operations,
-                    > tonic::server::UnaryService<super::ListProducerNamesRequest>
-                    for ListProducerNamesSvc<T> {
+                    impl<T: Operations> tonic::server::UnaryService<super::ListProducerNamesRequest> for ListProducerNamesSvc<T> {
                         type Response = super::ListProducerNamesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListProducerNamesRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ListProducerNamesRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Operations>::list_producer_names(&inner, request)
-                                    .await
-                            };
+                            let fut = async move { <T as Operations>::list_producer_names(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -7658,14 +6671,8 @@ pub mod operations_server {
                         let method = ListProducerNamesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -7674,24 +6681,15 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/ReleaseProducerNames" => {
                     #[allow(non_camel_case_types)]
                     struct ReleaseProducerNamesSvc<T: Operations>(pub Arc<T>);
-                    impl<
-                        T: Operations,
-                    > tonic::server::UnaryService<super::ReleaseProducerNamesRequest>
-                    for ReleaseProducerNamesSvc<T> {
+                    impl<T: Operations> tonic::server::UnaryService<super::ReleaseProducerNamesRequest> for ReleaseProducerNamesSvc<T> {
                         type Response = super::ReleaseProducerNamesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReleaseProducerNamesRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Operations>::release_producer_names(&inner, request)
-                                    .await
-                            };
+                            let fut = async move { <T as Operations>::release_producer_names(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -7704,14 +6702,8 @@ pub mod operations_server {
                         let method = ReleaseProducerNamesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -7720,23 +6712,12 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/SeekGroup" => {
                     #[allow(non_camel_case_types)]
                     struct SeekGroupSvc<T: Operations>(pub Arc<T>);
-                    impl<
-                        T: Operations,
-                    > tonic::server::UnaryService<super::SeekGroupRequest>
-                    for SeekGroupSvc<T> {
+                    impl<T: Operations> tonic::server::UnaryService<super::SeekGroupRequest> for SeekGroupSvc<T> {
                         type Response = super::PartitionMoves;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SeekGroupRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::SeekGroupRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Operations>::seek_group(&inner, request).await
-                            };
+                            let fut = async move { <T as Operations>::seek_group(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -7749,14 +6730,8 @@ pub mod operations_server {
                         let method = SeekGroupSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -7765,23 +6740,12 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/MeasureLag" => {
                     #[allow(non_camel_case_types)]
                     struct MeasureLagSvc<T: Operations>(pub Arc<T>);
-                    impl<
-                        T: Operations,
-                    > tonic::server::UnaryService<super::MeasureLagRequest>
-                    for MeasureLagSvc<T> {
+                    impl<T: Operations> tonic::server::UnaryService<super::MeasureLagRequest> for MeasureLagSvc<T> {
                         type Response = super::MeasureLagResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::MeasureLagRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::MeasureLagRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Operations>::measure_lag(&inner, request).await
-                            };
+                            let fut = async move { <T as Operations>::measure_lag(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -7794,14 +6758,8 @@ pub mod operations_server {
                         let method = MeasureLagSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -7810,23 +6768,12 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/TrimStream" => {
                     #[allow(non_camel_case_types)]
                     struct TrimStreamSvc<T: Operations>(pub Arc<T>);
-                    impl<
-                        T: Operations,
-                    > tonic::server::UnaryService<super::TrimStreamRequest>
-                    for TrimStreamSvc<T> {
+                    impl<T: Operations> tonic::server::UnaryService<super::TrimStreamRequest> for TrimStreamSvc<T> {
                         type Response = super::PartitionMoves;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::TrimStreamRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::TrimStreamRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Operations>::trim_stream(&inner, request).await
-                            };
+                            let fut = async move { <T as Operations>::trim_stream(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -7839,14 +6786,8 @@ pub mod operations_server {
                         let method = TrimStreamSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -7855,23 +6796,12 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/StreamDefaults" => {
                     #[allow(non_camel_case_types)]
                     struct StreamDefaultsSvc<T: Operations>(pub Arc<T>);
-                    impl<
-                        T: Operations,
-                    > tonic::server::UnaryService<super::StreamDefaultsRequest>
-                    for StreamDefaultsSvc<T> {
+                    impl<T: Operations> tonic::server::UnaryService<super::StreamDefaultsRequest> for StreamDefaultsSvc<T> {
                         type Response = super::StreamDefaultsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::StreamDefaultsRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::StreamDefaultsRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Operations>::stream_defaults(&inner, request).await
-                            };
+                            let fut = async move { <T as Operations>::stream_defaults(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -7884,14 +6814,8 @@ pub mod operations_server {
                         let method = StreamDefaultsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -7900,23 +6824,12 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/MeasureStreams" => {
                     #[allow(non_camel_case_types)]
                     struct MeasureStreamsSvc<T: Operations>(pub Arc<T>);
-                    impl<
-                        T: Operations,
-                    > tonic::server::UnaryService<super::MeasureStreamsRequest>
-                    for MeasureStreamsSvc<T> {
+                    impl<T: Operations> tonic::server::UnaryService<super::MeasureStreamsRequest> for MeasureStreamsSvc<T> {
                         type Response = super::MeasureStreamsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::MeasureStreamsRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::MeasureStreamsRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Operations>::measure_streams(&inner, request).await
-                            };
+                            let fut = async move { <T as Operations>::measure_streams(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -7929,38 +6842,132 @@ pub mod operations_server {
                         let method = MeasureStreamsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
+                "/liftbridge.v1.Operations/ListMoves" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListMovesSvc<T: Operations>(pub Arc<T>);
+                    impl<T: Operations> tonic::server::UnaryService<super::ListMovesRequest> for ListMovesSvc<T> {
+                        type Response = super::ListMovesResponse;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ListMovesRequest>) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move { <T as Operations>::list_moves(&inner, request).await };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListMovesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
+                "/liftbridge.v1.Operations/CancelMoves" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelMovesSvc<T: Operations>(pub Arc<T>);
+                    impl<T: Operations> tonic::server::UnaryService<super::CancelMovesRequest> for CancelMovesSvc<T> {
+                        type Response = super::MoveReplicasResponse;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::CancelMovesRequest>) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move { <T as Operations>::cancel_moves(&inner, request).await };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelMovesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Operations/DescribeBalancing" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeBalancingSvc<T: Operations>(pub Arc<T>);
+                    impl<T: Operations> tonic::server::UnaryService<super::DescribeBalancingRequest> for DescribeBalancingSvc<T> {
+                        type Response = super::DescribeBalancingResponse;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::DescribeBalancingRequest>) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move { <T as Operations>::describe_balancing(&inner, request).await };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeBalancingSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Operations/SetBalancing" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetBalancingSvc<T: Operations>(pub Arc<T>);
+                    impl<T: Operations> tonic::server::UnaryService<super::SetBalancingRequest> for SetBalancingSvc<T> {
+                        type Response = super::BalancingSettings;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::SetBalancingRequest>) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move { <T as Operations>::set_balancing(&inner, request).await };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetBalancingSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -8163,10 +7170,7 @@ pub struct PutQueueRequest {
     pub streams: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The settings to change, by their names in the manual.
     #[prost(map = "string, string", tag = "4")]
-    pub settings: ::std::collections::HashMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
+    pub settings: ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueueDefinition {
@@ -8176,10 +7180,7 @@ pub struct QueueDefinition {
     pub streams: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// All settings, by their names in the manual.
     #[prost(map = "string, string", tag = "3")]
-    pub settings: ::std::collections::HashMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
+    pub settings: ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
     /// Absent: it has none, and its copies need no right.
     #[prost(string, optional, tag = "4")]
     pub owner: ::core::option::Option<::prost::alloc::string::String>,
@@ -8448,15 +7449,9 @@ impl SettleResult {
 }
 /// Generated client implementations.
 pub mod queues_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// The trailer `liftbridge-reason` names each refusal. After UNAVAILABLE, send the same request again.
     #[derive(Debug, Clone)]
     pub struct QueuesClient<T> {
@@ -8488,22 +7483,16 @@ pub mod queues_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> QueuesClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> QueuesClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             QueuesClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -8544,22 +7533,13 @@ pub mod queues_client {
         pub async fn work(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::WorkRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::WorkResponse>>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::WorkResponse>>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Queues/Work",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/Work");
             let mut req = request.into_streaming_request();
             req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "Work"));
             self.inner.streaming(req, path, codec).await
@@ -8572,15 +7552,9 @@ pub mod queues_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Queues/Take",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/Take");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "Take"));
             self.inner.unary(req, path, codec).await
@@ -8593,118 +7567,71 @@ pub mod queues_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Queues/Settle",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/Settle");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Queues", "Settle"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "Settle"));
             self.inner.unary(req, path, codec).await
         }
         /// Creates or changes a queue. It makes the queue's own streams that are missing.
         pub async fn put_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::PutQueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueDefinition>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::QueueDefinition>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Queues/PutQueue",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/PutQueue");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Queues", "PutQueue"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "PutQueue"));
             self.inner.unary(req, path, codec).await
         }
         /// Gives a queue another owner: the user with whose rights and quotas the servers copy its failed messages.
         pub async fn give_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::GiveQueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::QueueDefinition>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::QueueDefinition>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Queues/GiveQueue",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/GiveQueue");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Queues", "GiveQueue"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "GiveQueue"));
             self.inner.unary(req, path, codec).await
         }
         /// Deletes a queue. Its streams stay.
         pub async fn remove_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::QueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveQueueResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::RemoveQueueResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Queues/RemoveQueue",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/RemoveQueue");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Queues", "RemoveQueue"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "RemoveQueue"));
             self.inner.unary(req, path, codec).await
         }
         /// The queues that the caller may describe, by name.
         pub async fn list_queues(
             &mut self,
             request: impl tonic::IntoRequest<super::ListQueuesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListQueuesResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ListQueuesResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Queues/ListQueues",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/ListQueues");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Queues", "ListQueues"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "ListQueues"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn describe_queue(
@@ -8714,18 +7641,11 @@ pub mod queues_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Queues/DescribeQueue",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/DescribeQueue");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Queues", "DescribeQueue"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "DescribeQueue"));
             self.inner.unary(req, path, codec).await
         }
         /// Makes all messages before a position done, and no others. The queue must have no members.
@@ -8736,114 +7656,69 @@ pub mod queues_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Queues/SeekQueue",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/SeekQueue");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Queues", "SeekQueue"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "SeekQueue"));
             self.inner.unary(req, path, codec).await
         }
         /// Reads a part of the dead letters. Call it again with `next` until that is absent.
         pub async fn list_dead_letters(
             &mut self,
             request: impl tonic::IntoRequest<super::DeadLettersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeadLettersResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::DeadLettersResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Queues/ListDeadLetters",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/ListDeadLetters");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Queues", "ListDeadLetters"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "ListDeadLetters"));
             self.inner.unary(req, path, codec).await
         }
         /// The same, and gives the message of each letter to the queue again.
         pub async fn replay_dead_letters(
             &mut self,
             request: impl tonic::IntoRequest<super::DeadLettersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeadLettersResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::DeadLettersResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Queues/ReplayDeadLetters",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/ReplayDeadLetters");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Queues", "ReplayDeadLetters"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "ReplayDeadLetters"));
             self.inner.unary(req, path, codec).await
         }
         /// The same, and marks each letter as handled without a replay. The letter stays in its stream.
         pub async fn discard_dead_letters(
             &mut self,
             request: impl tonic::IntoRequest<super::DeadLettersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeadLettersResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::DeadLettersResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Queues/DiscardDeadLetters",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/DiscardDeadLetters");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Queues", "DiscardDeadLetters"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "DiscardDeadLetters"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod queues_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with QueuesServer.
     #[async_trait]
     pub trait Queues: std::marker::Send + std::marker::Sync + 'static {
         /// Server streaming response type for the Work method.
-        type WorkStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::WorkResponse, tonic::Status>,
-            >
+        type WorkStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::WorkResponse, tonic::Status>>
             + std::marker::Send
             + 'static;
         /// Makes the caller a member in the partitions that this server leads, now or later. When the call breaks, each
@@ -8877,18 +7752,12 @@ pub mod queues_server {
         async fn remove_queue(
             &self,
             request: tonic::Request<super::QueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveQueueResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::RemoveQueueResponse>, tonic::Status>;
         /// The queues that the caller may describe, by name.
         async fn list_queues(
             &self,
             request: tonic::Request<super::ListQueuesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListQueuesResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListQueuesResponse>, tonic::Status>;
         async fn describe_queue(
             &self,
             request: tonic::Request<super::QueueRequest>,
@@ -8902,26 +7771,17 @@ pub mod queues_server {
         async fn list_dead_letters(
             &self,
             request: tonic::Request<super::DeadLettersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeadLettersResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::DeadLettersResponse>, tonic::Status>;
         /// The same, and gives the message of each letter to the queue again.
         async fn replay_dead_letters(
             &self,
             request: tonic::Request<super::DeadLettersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeadLettersResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::DeadLettersResponse>, tonic::Status>;
         /// The same, and marks each letter as handled without a replay. The letter stays in its stream.
         async fn discard_dead_letters(
             &self,
             request: tonic::Request<super::DeadLettersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeadLettersResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::DeadLettersResponse>, tonic::Status>;
     }
     /// The trailer `liftbridge-reason` names each refusal. After UNAVAILABLE, send the same request again.
     #[derive(Debug)]
@@ -8945,10 +7805,7 @@ pub mod queues_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -8992,10 +7849,7 @@ pub mod queues_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -9003,22 +7857,16 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/Work" => {
                     #[allow(non_camel_case_types)]
                     struct WorkSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::StreamingService<super::WorkRequest>
-                    for WorkSvc<T> {
+                    impl<T: Queues> tonic::server::StreamingService<super::WorkRequest> for WorkSvc<T> {
                         type Response = super::WorkResponse;
                         type ResponseStream = T::WorkStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<tonic::Streaming<super::WorkRequest>>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queues>::work(&inner, request).await
-                            };
+                            let fut = async move { <T as Queues>::work(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -9031,14 +7879,8 @@ pub mod queues_server {
                         let method = WorkSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
@@ -9047,21 +7889,12 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/Take" => {
                     #[allow(non_camel_case_types)]
                     struct TakeSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::TakeRequest>
-                    for TakeSvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::TakeRequest> for TakeSvc<T> {
                         type Response = super::TakeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::TakeRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::TakeRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queues>::take(&inner, request).await
-                            };
+                            let fut = async move { <T as Queues>::take(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -9074,14 +7907,8 @@ pub mod queues_server {
                         let method = TakeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9090,21 +7917,12 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/Settle" => {
                     #[allow(non_camel_case_types)]
                     struct SettleSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::SettleRequest>
-                    for SettleSvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::SettleRequest> for SettleSvc<T> {
                         type Response = super::SettleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SettleRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::SettleRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queues>::settle(&inner, request).await
-                            };
+                            let fut = async move { <T as Queues>::settle(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -9117,14 +7935,8 @@ pub mod queues_server {
                         let method = SettleSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9133,21 +7945,12 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/PutQueue" => {
                     #[allow(non_camel_case_types)]
                     struct PutQueueSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::PutQueueRequest>
-                    for PutQueueSvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::PutQueueRequest> for PutQueueSvc<T> {
                         type Response = super::QueueDefinition;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PutQueueRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::PutQueueRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queues>::put_queue(&inner, request).await
-                            };
+                            let fut = async move { <T as Queues>::put_queue(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -9160,14 +7963,8 @@ pub mod queues_server {
                         let method = PutQueueSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9176,21 +7973,12 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/GiveQueue" => {
                     #[allow(non_camel_case_types)]
                     struct GiveQueueSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::GiveQueueRequest>
-                    for GiveQueueSvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::GiveQueueRequest> for GiveQueueSvc<T> {
                         type Response = super::QueueDefinition;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GiveQueueRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::GiveQueueRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queues>::give_queue(&inner, request).await
-                            };
+                            let fut = async move { <T as Queues>::give_queue(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -9203,14 +7991,8 @@ pub mod queues_server {
                         let method = GiveQueueSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9219,21 +8001,12 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/RemoveQueue" => {
                     #[allow(non_camel_case_types)]
                     struct RemoveQueueSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::QueueRequest>
-                    for RemoveQueueSvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::QueueRequest> for RemoveQueueSvc<T> {
                         type Response = super::RemoveQueueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::QueueRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::QueueRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queues>::remove_queue(&inner, request).await
-                            };
+                            let fut = async move { <T as Queues>::remove_queue(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -9246,14 +8019,8 @@ pub mod queues_server {
                         let method = RemoveQueueSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9262,21 +8029,12 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/ListQueues" => {
                     #[allow(non_camel_case_types)]
                     struct ListQueuesSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::ListQueuesRequest>
-                    for ListQueuesSvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::ListQueuesRequest> for ListQueuesSvc<T> {
                         type Response = super::ListQueuesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListQueuesRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ListQueuesRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queues>::list_queues(&inner, request).await
-                            };
+                            let fut = async move { <T as Queues>::list_queues(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -9289,14 +8047,8 @@ pub mod queues_server {
                         let method = ListQueuesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9305,21 +8057,12 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/DescribeQueue" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeQueueSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::QueueRequest>
-                    for DescribeQueueSvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::QueueRequest> for DescribeQueueSvc<T> {
                         type Response = super::DescribedQueue;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::QueueRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::QueueRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queues>::describe_queue(&inner, request).await
-                            };
+                            let fut = async move { <T as Queues>::describe_queue(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -9332,14 +8075,8 @@ pub mod queues_server {
                         let method = DescribeQueueSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9348,21 +8085,12 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/SeekQueue" => {
                     #[allow(non_camel_case_types)]
                     struct SeekQueueSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::SeekQueueRequest>
-                    for SeekQueueSvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::SeekQueueRequest> for SeekQueueSvc<T> {
                         type Response = super::DescribedQueue;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SeekQueueRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::SeekQueueRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queues>::seek_queue(&inner, request).await
-                            };
+                            let fut = async move { <T as Queues>::seek_queue(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -9375,14 +8103,8 @@ pub mod queues_server {
                         let method = SeekQueueSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9391,23 +8113,12 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/ListDeadLetters" => {
                     #[allow(non_camel_case_types)]
                     struct ListDeadLettersSvc<T: Queues>(pub Arc<T>);
-                    impl<
-                        T: Queues,
-                    > tonic::server::UnaryService<super::DeadLettersRequest>
-                    for ListDeadLettersSvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::DeadLettersRequest> for ListDeadLettersSvc<T> {
                         type Response = super::DeadLettersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeadLettersRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::DeadLettersRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queues>::list_dead_letters(&inner, request).await
-                            };
+                            let fut = async move { <T as Queues>::list_dead_letters(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -9420,14 +8131,8 @@ pub mod queues_server {
                         let method = ListDeadLettersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9436,23 +8141,12 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/ReplayDeadLetters" => {
                     #[allow(non_camel_case_types)]
                     struct ReplayDeadLettersSvc<T: Queues>(pub Arc<T>);
-                    impl<
-                        T: Queues,
-                    > tonic::server::UnaryService<super::DeadLettersRequest>
-                    for ReplayDeadLettersSvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::DeadLettersRequest> for ReplayDeadLettersSvc<T> {
                         type Response = super::DeadLettersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeadLettersRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::DeadLettersRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queues>::replay_dead_letters(&inner, request).await
-                            };
+                            let fut = async move { <T as Queues>::replay_dead_letters(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -9465,14 +8159,8 @@ pub mod queues_server {
                         let method = ReplayDeadLettersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9481,23 +8169,12 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/DiscardDeadLetters" => {
                     #[allow(non_camel_case_types)]
                     struct DiscardDeadLettersSvc<T: Queues>(pub Arc<T>);
-                    impl<
-                        T: Queues,
-                    > tonic::server::UnaryService<super::DeadLettersRequest>
-                    for DiscardDeadLettersSvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::DeadLettersRequest> for DiscardDeadLettersSvc<T> {
                         type Response = super::DeadLettersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeadLettersRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::DeadLettersRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queues>::discard_dead_letters(&inner, request).await
-                            };
+                            let fut = async move { <T as Queues>::discard_dead_letters(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -9510,38 +8187,20 @@ pub mod queues_server {
                         let method = DiscardDeadLettersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -9759,15 +8418,9 @@ impl TransactionState {
 }
 /// Generated client implementations.
 pub mod transactions_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// Any server answers. There is no call to begin: a transaction begins with its first message or position. The trailer
     /// `liftbridge-reason` names each refusal. After UNAVAILABLE, send the same request again.
     #[derive(Debug, Clone)]
@@ -9800,22 +8453,16 @@ pub mod transactions_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> TransactionsClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> TransactionsClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             TransactionsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -9854,149 +8501,82 @@ pub mod transactions_client {
         pub async fn open_transactional(
             &mut self,
             request: impl tonic::IntoRequest<super::OpenTransactionalRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactionalProducer>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::TransactionalProducer>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Transactions/OpenTransactional",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Transactions/OpenTransactional");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("liftbridge.v1.Transactions", "OpenTransactional"),
-                );
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Transactions", "OpenTransactional"));
             self.inner.unary(req, path, codec).await
         }
         /// Commits or aborts, after all acks have come. A repeated request gets the same answer.
         pub async fn end_transaction(
             &mut self,
             request: impl tonic::IntoRequest<super::EndTransactionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::EndTransactionResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::EndTransactionResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Transactions/EndTransaction",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Transactions/EndTransaction");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Transactions", "EndTransaction"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Transactions", "EndTransaction"));
             self.inner.unary(req, path, codec).await
         }
         /// The caller's own names, or all with the right `ClusterStatus`.
         pub async fn list_transactions(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTransactionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListTransactionsResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ListTransactionsResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Transactions/ListTransactions",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Transactions/ListTransactions");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("liftbridge.v1.Transactions", "ListTransactions"),
-                );
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Transactions", "ListTransactions"));
             self.inner.unary(req, path, codec).await
         }
         /// Aborts the open transaction of a name. Another user's name needs the right `MaintainCluster`.
         pub async fn abort_transaction(
             &mut self,
             request: impl tonic::IntoRequest<super::TransactionalNameRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactionalNameResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::TransactionalNameResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Transactions/AbortTransaction",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Transactions/AbortTransaction");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("liftbridge.v1.Transactions", "AbortTransaction"),
-                );
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Transactions", "AbortTransaction"));
             self.inner.unary(req, path, codec).await
         }
         /// Forgets a name whose transactions are complete. The right is the same.
         pub async fn delete_transactional_name(
             &mut self,
             request: impl tonic::IntoRequest<super::TransactionalNameRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactionalNameResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::TransactionalNameResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Transactions/DeleteTransactionalName",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Transactions/DeleteTransactionalName");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "liftbridge.v1.Transactions",
-                        "DeleteTransactionalName",
-                    ),
-                );
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Transactions", "DeleteTransactionalName"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod transactions_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with TransactionsServer.
     #[async_trait]
@@ -10005,42 +8585,27 @@ pub mod transactions_server {
         async fn open_transactional(
             &self,
             request: tonic::Request<super::OpenTransactionalRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactionalProducer>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::TransactionalProducer>, tonic::Status>;
         /// Commits or aborts, after all acks have come. A repeated request gets the same answer.
         async fn end_transaction(
             &self,
             request: tonic::Request<super::EndTransactionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::EndTransactionResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::EndTransactionResponse>, tonic::Status>;
         /// The caller's own names, or all with the right `ClusterStatus`.
         async fn list_transactions(
             &self,
             request: tonic::Request<super::ListTransactionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListTransactionsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListTransactionsResponse>, tonic::Status>;
         /// Aborts the open transaction of a name. Another user's name needs the right `MaintainCluster`.
         async fn abort_transaction(
             &self,
             request: tonic::Request<super::TransactionalNameRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactionalNameResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::TransactionalNameResponse>, tonic::Status>;
         /// Forgets a name whose transactions are complete. The right is the same.
         async fn delete_transactional_name(
             &self,
             request: tonic::Request<super::TransactionalNameRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactionalNameResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::TransactionalNameResponse>, tonic::Status>;
     }
     /// Any server answers. There is no call to begin: a transaction begins with its first message or position. The trailer
     /// `liftbridge-reason` names each refusal. After UNAVAILABLE, send the same request again.
@@ -10065,10 +8630,7 @@ pub mod transactions_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -10112,10 +8674,7 @@ pub mod transactions_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -10123,24 +8682,12 @@ pub mod transactions_server {
                 "/liftbridge.v1.Transactions/OpenTransactional" => {
                     #[allow(non_camel_case_types)]
                     struct OpenTransactionalSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<super::OpenTransactionalRequest>
-                    for OpenTransactionalSvc<T> {
+                    impl<T: Transactions> tonic::server::UnaryService<super::OpenTransactionalRequest> for OpenTransactionalSvc<T> {
                         type Response = super::TransactionalProducer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::OpenTransactionalRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::OpenTransactionalRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Transactions>::open_transactional(&inner, request)
-                                    .await
-                            };
+                            let fut = async move { <T as Transactions>::open_transactional(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -10153,14 +8700,8 @@ pub mod transactions_server {
                         let method = OpenTransactionalSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -10169,23 +8710,12 @@ pub mod transactions_server {
                 "/liftbridge.v1.Transactions/EndTransaction" => {
                     #[allow(non_camel_case_types)]
                     struct EndTransactionSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<super::EndTransactionRequest>
-                    for EndTransactionSvc<T> {
+                    impl<T: Transactions> tonic::server::UnaryService<super::EndTransactionRequest> for EndTransactionSvc<T> {
                         type Response = super::EndTransactionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::EndTransactionRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::EndTransactionRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Transactions>::end_transaction(&inner, request).await
-                            };
+                            let fut = async move { <T as Transactions>::end_transaction(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -10198,14 +8728,8 @@ pub mod transactions_server {
                         let method = EndTransactionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -10214,24 +8738,12 @@ pub mod transactions_server {
                 "/liftbridge.v1.Transactions/ListTransactions" => {
                     #[allow(non_camel_case_types)]
                     struct ListTransactionsSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<super::ListTransactionsRequest>
-                    for ListTransactionsSvc<T> {
+                    impl<T: Transactions> tonic::server::UnaryService<super::ListTransactionsRequest> for ListTransactionsSvc<T> {
                         type Response = super::ListTransactionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListTransactionsRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ListTransactionsRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Transactions>::list_transactions(&inner, request)
-                                    .await
-                            };
+                            let fut = async move { <T as Transactions>::list_transactions(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -10244,14 +8756,8 @@ pub mod transactions_server {
                         let method = ListTransactionsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -10260,24 +8766,12 @@ pub mod transactions_server {
                 "/liftbridge.v1.Transactions/AbortTransaction" => {
                     #[allow(non_camel_case_types)]
                     struct AbortTransactionSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<super::TransactionalNameRequest>
-                    for AbortTransactionSvc<T> {
+                    impl<T: Transactions> tonic::server::UnaryService<super::TransactionalNameRequest> for AbortTransactionSvc<T> {
                         type Response = super::TransactionalNameResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::TransactionalNameRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::TransactionalNameRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Transactions>::abort_transaction(&inner, request)
-                                    .await
-                            };
+                            let fut = async move { <T as Transactions>::abort_transaction(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -10290,14 +8784,8 @@ pub mod transactions_server {
                         let method = AbortTransactionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -10306,27 +8794,13 @@ pub mod transactions_server {
                 "/liftbridge.v1.Transactions/DeleteTransactionalName" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteTransactionalNameSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<super::TransactionalNameRequest>
-                    for DeleteTransactionalNameSvc<T> {
+                    impl<T: Transactions> tonic::server::UnaryService<super::TransactionalNameRequest> for DeleteTransactionalNameSvc<T> {
                         type Response = super::TransactionalNameResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::TransactionalNameRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::TransactionalNameRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Transactions>::delete_transactional_name(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
+                            let fut =
+                                async move { <T as Transactions>::delete_transactional_name(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -10339,38 +8813,20 @@ pub mod transactions_server {
                         let method = DeleteTransactionalNameSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -10456,10 +8912,7 @@ pub struct ReplicationMessage {
     /// The leader epoch in which the message was sent.
     #[prost(uint64, tag = "3")]
     pub leader_epoch: u64,
-    #[prost(
-        oneof = "replication_message::Body",
-        tags = "4, 5, 6, 7, 8, 9, 10, 11, 14, 15"
-    )]
+    #[prost(oneof = "replication_message::Body", tags = "4, 5, 6, 7, 8, 9, 10, 11, 14, 15")]
     pub body: ::core::option::Option<replication_message::Body>,
 }
 /// Nested message and enum types in `ReplicationMessage`.
@@ -10668,10 +9121,7 @@ pub struct JoinAccepted {
     pub cluster_id: ::prost::alloc::string::String,
     /// The addresses of the other reachable members, by id.
     #[prost(map = "string, string", tag = "3")]
-    pub peers: ::std::collections::HashMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
+    pub peers: ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Empty {}
@@ -10683,6 +9133,24 @@ pub struct HeartbeatRequest {
     pub incarnation: u64,
     #[prost(uint64, tag = "3")]
     pub applied: u64,
+    /// Absent from servers below feature level 21, which also ignore it.
+    #[prost(message, optional, tag = "4")]
+    pub disk: ::core::option::Option<HeartbeatDisk>,
+}
+/// What a server has measured of its disk.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HeartbeatDisk {
+    #[prost(bool, tag = "1")]
+    pub is_slow: bool,
+    #[prost(bool, tag = "2")]
+    pub is_hung: bool,
+    #[prost(bool, tag = "3")]
+    pub is_full: bool,
+    /// Both are absent if the server does not know them.
+    #[prost(uint64, optional, tag = "4")]
+    pub capacity_bytes: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "5")]
+    pub used_bytes: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeartbeatAnswer {
@@ -10868,10 +9336,7 @@ pub struct CursorRefusal {
     /// The partition of the cursors stream that keeps the cursor. 0 where the reason does not name it.
     #[prost(uint32, tag = "1")]
     pub partition: u32,
-    #[prost(
-        oneof = "cursor_refusal::Reason",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17"
-    )]
+    #[prost(oneof = "cursor_refusal::Reason", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17")]
     pub reason: ::core::option::Option<cursor_refusal::Reason>,
 }
 /// Nested message and enum types in `CursorRefusal`.
@@ -11329,17 +9794,7 @@ pub struct KafkaOffsetChangesAnswer {
 }
 /// Nested message and enum types in `KafkaOffsetChangesAnswer`.
 pub mod kafka_offset_changes_answer {
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
     #[repr(i32)]
     pub enum Outcome {
         /// The called server does not coordinate the groups, or not yet. The caller asks again.
@@ -11468,17 +9923,7 @@ pub struct ForwardedEndTransaction {
 /// Nested message and enum types in `ForwardedEndTransaction`.
 pub mod forwarded_end_transaction {
     /// The protocol of the producer.
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
     #[repr(i32)]
     pub enum Dialect {
         Native = 0,
@@ -11893,15 +10338,9 @@ impl QueueStoreAction {
 }
 /// Generated client implementations.
 pub mod peer_greeting_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// Identifies both servers and checks that they belong to the cluster. Runs once for each connection.
     #[derive(Debug, Clone)]
     pub struct PeerGreetingClient<T> {
@@ -11933,22 +10372,16 @@ pub mod peer_greeting_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> PeerGreetingClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> PeerGreetingClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             PeerGreetingClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -11987,25 +10420,15 @@ pub mod peer_greeting_client {
         pub async fn hello(
             &mut self,
             request: impl tonic::IntoRequest<super::PeerHello>,
-        ) -> std::result::Result<
-            tonic::Response<super::PeerHelloAnswer>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::PeerHelloAnswer>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.PeerGreeting/Hello",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.PeerGreeting/Hello");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.PeerGreeting", "Hello"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.PeerGreeting", "Hello"));
             self.inner.unary(req, path, codec).await
         }
         /// The caller proves that it knows the cluster's secret. Only then does the called server send its proof, so an
@@ -12013,38 +10436,22 @@ pub mod peer_greeting_client {
         pub async fn prove(
             &mut self,
             request: impl tonic::IntoRequest<super::PeerProof>,
-        ) -> std::result::Result<
-            tonic::Response<super::PeerProofAnswer>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::PeerProofAnswer>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.PeerGreeting/Prove",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.PeerGreeting/Prove");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.PeerGreeting", "Prove"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.PeerGreeting", "Prove"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod peer_greeting_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PeerGreetingServer.
     #[async_trait]
@@ -12083,10 +10490,7 @@ pub mod peer_greeting_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -12130,10 +10534,7 @@ pub mod peer_greeting_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -12141,21 +10542,12 @@ pub mod peer_greeting_server {
                 "/liftbridge.v1.PeerGreeting/Hello" => {
                     #[allow(non_camel_case_types)]
                     struct HelloSvc<T: PeerGreeting>(pub Arc<T>);
-                    impl<T: PeerGreeting> tonic::server::UnaryService<super::PeerHello>
-                    for HelloSvc<T> {
+                    impl<T: PeerGreeting> tonic::server::UnaryService<super::PeerHello> for HelloSvc<T> {
                         type Response = super::PeerHelloAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PeerHello>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::PeerHello>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as PeerGreeting>::hello(&inner, request).await
-                            };
+                            let fut = async move { <T as PeerGreeting>::hello(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -12168,14 +10560,8 @@ pub mod peer_greeting_server {
                         let method = HelloSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12184,21 +10570,12 @@ pub mod peer_greeting_server {
                 "/liftbridge.v1.PeerGreeting/Prove" => {
                     #[allow(non_camel_case_types)]
                     struct ProveSvc<T: PeerGreeting>(pub Arc<T>);
-                    impl<T: PeerGreeting> tonic::server::UnaryService<super::PeerProof>
-                    for ProveSvc<T> {
+                    impl<T: PeerGreeting> tonic::server::UnaryService<super::PeerProof> for ProveSvc<T> {
                         type Response = super::PeerProofAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PeerProof>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::PeerProof>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as PeerGreeting>::prove(&inner, request).await
-                            };
+                            let fut = async move { <T as PeerGreeting>::prove(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -12211,38 +10588,20 @@ pub mod peer_greeting_server {
                         let method = ProveSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -12266,15 +10625,9 @@ pub mod peer_greeting_server {
 }
 /// Generated client implementations.
 pub mod peer_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     #[derive(Debug, Clone)]
     pub struct PeerClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -12305,22 +10658,16 @@ pub mod peer_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> PeerClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> PeerClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             PeerClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -12360,18 +10707,11 @@ pub mod peer_client {
         pub async fn link(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::LinkMessage>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::LinkEnd>>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::LinkEnd>>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/Link");
             let mut req = request.into_streaming_request();
@@ -12386,11 +10726,7 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/Join");
             let mut req = request.into_request();
@@ -12401,25 +10737,15 @@ pub mod peer_client {
         pub async fn heartbeat(
             &mut self,
             request: impl tonic::IntoRequest<super::HeartbeatRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::HeartbeatAnswer>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::HeartbeatAnswer>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/Heartbeat",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/Heartbeat");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "Heartbeat"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "Heartbeat"));
             self.inner.unary(req, path, codec).await
         }
         /// A change of the metadata on behalf of another server. Answered by the controller only.
@@ -12430,18 +10756,11 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/Propose",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/Propose");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "Propose"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "Propose"));
             self.inner.unary(req, path, codec).await
         }
         /// Where a partition's log ends, and which offsets a consumer group was given. Answered by its leader only.
@@ -12452,15 +10771,9 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/LogEnd",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/LogEnd");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "LogEnd"));
             self.inner.unary(req, path, codec).await
@@ -12470,25 +10783,15 @@ pub mod peer_client {
         pub async fn correct_position(
             &mut self,
             request: impl tonic::IntoRequest<super::CorrectPositionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CorrectPositionAnswer>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::CorrectPositionAnswer>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/CorrectPosition",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/CorrectPosition");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "CorrectPosition"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "CorrectPosition"));
             self.inner.unary(req, path, codec).await
         }
         /// A client of the caller sets a cursor. Answered by the leader of the cursor's partition only, which never passes it
@@ -12496,50 +10799,30 @@ pub mod peer_client {
         pub async fn set_cursor(
             &mut self,
             request: impl tonic::IntoRequest<super::ForwardedSetCursor>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetCursorAnswer>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::SetCursorAnswer>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/SetCursor",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/SetCursor");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "SetCursor"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "SetCursor"));
             self.inner.unary(req, path, codec).await
         }
         /// A client of the caller looks a cursor up. Answered as above.
         pub async fn fetch_cursor(
             &mut self,
             request: impl tonic::IntoRequest<super::ForwardedFetchCursor>,
-        ) -> std::result::Result<
-            tonic::Response<super::FetchCursorAnswer>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::FetchCursorAnswer>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/FetchCursor",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/FetchCursor");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchCursor"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchCursor"));
             self.inner.unary(req, path, codec).await
         }
         /// A client of the caller reads a partition once. Answered by its leader only.
@@ -12550,11 +10833,7 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/Fetch");
             let mut req = request.into_request();
@@ -12569,18 +10848,11 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/TellUnread",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/TellUnread");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "TellUnread"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "TellUnread"));
             self.inner.unary(req, path, codec).await
         }
         /// What the called server decides access by. It answers when it has the version, or after 5 seconds.
@@ -12591,18 +10863,11 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/FetchAccessStanding",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/FetchAccessStanding");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchAccessStanding"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchAccessStanding"));
             self.inner.unary(req, path, codec).await
         }
         /// What only the called server knows about itself.
@@ -12613,15 +10878,9 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/Report",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/Report");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "Report"));
             self.inner.unary(req, path, codec).await
@@ -12630,75 +10889,45 @@ pub mod peer_client {
         pub async fn fetch_committed(
             &mut self,
             request: impl tonic::IntoRequest<super::CommittedRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CommittedAnswer>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::CommittedAnswer>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/FetchCommitted",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/FetchCommitted");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchCommitted"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchCommitted"));
             self.inner.unary(req, path, codec).await
         }
         /// The streams in which the called server keeps positions of consumer groups.
         pub async fn fetch_group_streams(
             &mut self,
             request: impl tonic::IntoRequest<super::GroupStreamsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GroupStreamsAnswer>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::GroupStreamsAnswer>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/FetchGroupStreams",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/FetchGroupStreams");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchGroupStreams"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchGroupStreams"));
             self.inner.unary(req, path, codec).await
         }
         /// Changes offsets of Kafka's groups. Answered by their coordinator only, once the offsets are committed.
         pub async fn change_kafka_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::KafkaOffsetChanges>,
-        ) -> std::result::Result<
-            tonic::Response<super::KafkaOffsetChangesAnswer>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::KafkaOffsetChangesAnswer>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/ChangeKafkaOffsets",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/ChangeKafkaOffsets");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "ChangeKafkaOffsets"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "ChangeKafkaOffsets"));
             self.inner.unary(req, path, codec).await
         }
         /// Requests about transactions, from feature level 11. The coordinator of the name answers these six.
@@ -12709,141 +10938,82 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/OpenName",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/OpenName");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "OpenName"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "OpenName"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn join_transaction(
             &mut self,
             request: impl tonic::IntoRequest<super::JoinTransactionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::JoinTransactionAnswer>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::JoinTransactionAnswer>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/JoinTransaction",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/JoinTransaction");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "JoinTransaction"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "JoinTransaction"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn end_transaction(
             &mut self,
             request: impl tonic::IntoRequest<super::ForwardedEndTransaction>,
-        ) -> std::result::Result<
-            tonic::Response<super::EndTransactionAnswer>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::EndTransactionAnswer>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/EndTransaction",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/EndTransaction");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "EndTransaction"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "EndTransaction"));
             self.inner.unary(req, path, codec).await
         }
         /// What becomes of a transaction that is open in a partition of the caller.
         pub async fn fetch_transaction_standing(
             &mut self,
             request: impl tonic::IntoRequest<super::TransactionStandingRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactionStandingAnswer>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::TransactionStandingAnswer>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/FetchTransactionStanding",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/FetchTransactionStanding");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("liftbridge.v1.Peer", "FetchTransactionStanding"),
-                );
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchTransactionStanding"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn list_names(
             &mut self,
             request: impl tonic::IntoRequest<super::ListNamesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListNamesAnswer>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ListNamesAnswer>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/ListNames",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/ListNames");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "ListNames"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "ListNames"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn change_name(
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeNameRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ChangeNameAnswer>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ChangeNameAnswer>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/ChangeName",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/ChangeName");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "ChangeName"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "ChangeName"));
             self.inner.unary(req, path, codec).await
         }
         /// A coordinator asks whether partitions that are led here have committed all messages of a transaction.
@@ -12854,43 +11024,26 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/Prepare",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/Prepare");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "Prepare"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "Prepare"));
             self.inner.unary(req, path, codec).await
         }
         /// A coordinator ends a transaction in partitions that are led here.
         pub async fn write_markers(
             &mut self,
             request: impl tonic::IntoRequest<super::WriteMarkersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::WriteMarkersAnswer>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::WriteMarkersAnswer>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/WriteMarkers",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/WriteMarkers");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "WriteMarkers"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "WriteMarkers"));
             self.inner.unary(req, path, codec).await
         }
         /// Loads, writes or describes the states of a queue, in a partition of `__queues` that is led here.
@@ -12901,18 +11054,11 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/AskQueueStore",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/AskQueueStore");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "AskQueueStore"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "AskQueueStore"));
             self.inner.unary(req, path, codec).await
         }
         /// The next four are about a queue in the partitions that are led here.
@@ -12923,18 +11069,11 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/TakeFromQueue",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/TakeFromQueue");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "TakeFromQueue"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "TakeFromQueue"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn settle_in_queue(
@@ -12944,18 +11083,11 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/SettleInQueue",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/SettleInQueue");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "SettleInQueue"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "SettleInQueue"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn fetch_queue_progress(
@@ -12965,18 +11097,11 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/FetchQueueProgress",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/FetchQueueProgress");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchQueueProgress"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchQueueProgress"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn change_queue_partition(
@@ -12986,18 +11111,11 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/ChangeQueuePartition",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/ChangeQueuePartition");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "ChangeQueuePartition"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "ChangeQueuePartition"));
             self.inner.unary(req, path, codec).await
         }
         /// From feature level 15 on.
@@ -13008,18 +11126,11 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/AskLinks",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/AskLinks");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "AskLinks"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "AskLinks"));
             self.inner.unary(req, path, codec).await
         }
         /// Messages on behalf of the clients of another server, for partitions led here. Answered in the order in which
@@ -13027,46 +11138,29 @@ pub mod peer_client {
         pub async fn publish(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ForwardedPublish>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::ForwardedOutcome>>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::ForwardedOutcome>>, tonic::Status>
+        {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Peer/Publish",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/Publish");
             let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Peer", "Publish"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "Publish"));
             self.inner.streaming(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod peer_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServer.
     #[async_trait]
     pub trait Peer: std::marker::Send + std::marker::Sync + 'static {
         /// Server streaming response type for the Link method.
-        type LinkStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::LinkEnd, tonic::Status>,
-            >
+        type LinkStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::LinkEnd, tonic::Status>>
             + std::marker::Send
             + 'static;
         /// Carries one-way messages. Each server sends on the links that it opened. The response stream only signals the end
@@ -13100,10 +11194,7 @@ pub mod peer_server {
         async fn correct_position(
             &self,
             request: tonic::Request<super::CorrectPositionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CorrectPositionAnswer>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::CorrectPositionAnswer>, tonic::Status>;
         /// A client of the caller sets a cursor. Answered by the leader of the cursor's partition only, which never passes it
         /// on.
         async fn set_cursor(
@@ -13114,10 +11205,7 @@ pub mod peer_server {
         async fn fetch_cursor(
             &self,
             request: tonic::Request<super::ForwardedFetchCursor>,
-        ) -> std::result::Result<
-            tonic::Response<super::FetchCursorAnswer>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::FetchCursorAnswer>, tonic::Status>;
         /// A client of the caller reads a partition once. Answered by its leader only.
         async fn fetch(
             &self,
@@ -13147,18 +11235,12 @@ pub mod peer_server {
         async fn fetch_group_streams(
             &self,
             request: tonic::Request<super::GroupStreamsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GroupStreamsAnswer>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::GroupStreamsAnswer>, tonic::Status>;
         /// Changes offsets of Kafka's groups. Answered by their coordinator only, once the offsets are committed.
         async fn change_kafka_offsets(
             &self,
             request: tonic::Request<super::KafkaOffsetChanges>,
-        ) -> std::result::Result<
-            tonic::Response<super::KafkaOffsetChangesAnswer>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::KafkaOffsetChangesAnswer>, tonic::Status>;
         /// Requests about transactions, from feature level 11. The coordinator of the name answers these six.
         async fn open_name(
             &self,
@@ -13167,25 +11249,16 @@ pub mod peer_server {
         async fn join_transaction(
             &self,
             request: tonic::Request<super::JoinTransactionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::JoinTransactionAnswer>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::JoinTransactionAnswer>, tonic::Status>;
         async fn end_transaction(
             &self,
             request: tonic::Request<super::ForwardedEndTransaction>,
-        ) -> std::result::Result<
-            tonic::Response<super::EndTransactionAnswer>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::EndTransactionAnswer>, tonic::Status>;
         /// What becomes of a transaction that is open in a partition of the caller.
         async fn fetch_transaction_standing(
             &self,
             request: tonic::Request<super::TransactionStandingRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactionStandingAnswer>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::TransactionStandingAnswer>, tonic::Status>;
         async fn list_names(
             &self,
             request: tonic::Request<super::ListNamesRequest>,
@@ -13193,10 +11266,7 @@ pub mod peer_server {
         async fn change_name(
             &self,
             request: tonic::Request<super::ChangeNameRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ChangeNameAnswer>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ChangeNameAnswer>, tonic::Status>;
         /// A coordinator asks whether partitions that are led here have committed all messages of a transaction.
         async fn prepare(
             &self,
@@ -13206,10 +11276,7 @@ pub mod peer_server {
         async fn write_markers(
             &self,
             request: tonic::Request<super::WriteMarkersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::WriteMarkersAnswer>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::WriteMarkersAnswer>, tonic::Status>;
         /// Loads, writes or describes the states of a queue, in a partition of `__queues` that is led here.
         async fn ask_queue_store(
             &self,
@@ -13238,9 +11305,7 @@ pub mod peer_server {
             request: tonic::Request<super::LinkWords>,
         ) -> std::result::Result<tonic::Response<super::LinkWords>, tonic::Status>;
         /// Server streaming response type for the Publish method.
-        type PublishStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::ForwardedOutcome, tonic::Status>,
-            >
+        type PublishStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::ForwardedOutcome, tonic::Status>>
             + std::marker::Send
             + 'static;
         /// Messages on behalf of the clients of another server, for partitions led here. Answered in the order in which
@@ -13271,10 +11336,7 @@ pub mod peer_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -13318,10 +11380,7 @@ pub mod peer_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -13329,22 +11388,16 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/Link" => {
                     #[allow(non_camel_case_types)]
                     struct LinkSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::StreamingService<super::LinkMessage>
-                    for LinkSvc<T> {
+                    impl<T: Peer> tonic::server::StreamingService<super::LinkMessage> for LinkSvc<T> {
                         type Response = super::LinkEnd;
                         type ResponseStream = T::LinkStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<tonic::Streaming<super::LinkMessage>>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::link(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::link(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13357,14 +11410,8 @@ pub mod peer_server {
                         let method = LinkSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
@@ -13373,21 +11420,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/Join" => {
                     #[allow(non_camel_case_types)]
                     struct JoinSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::JoinRequest>
-                    for JoinSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::JoinRequest> for JoinSvc<T> {
                         type Response = super::JoinAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::JoinRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::JoinRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::join(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::join(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13400,14 +11438,8 @@ pub mod peer_server {
                         let method = JoinSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13416,21 +11448,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/Heartbeat" => {
                     #[allow(non_camel_case_types)]
                     struct HeartbeatSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::HeartbeatRequest>
-                    for HeartbeatSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::HeartbeatRequest> for HeartbeatSvc<T> {
                         type Response = super::HeartbeatAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HeartbeatRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::HeartbeatRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::heartbeat(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::heartbeat(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13443,14 +11466,8 @@ pub mod peer_server {
                         let method = HeartbeatSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13459,21 +11476,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/Propose" => {
                     #[allow(non_camel_case_types)]
                     struct ProposeSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ProposeRequest>
-                    for ProposeSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::ProposeRequest> for ProposeSvc<T> {
                         type Response = super::ProposeAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ProposeRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ProposeRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::propose(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::propose(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13486,14 +11494,8 @@ pub mod peer_server {
                         let method = ProposeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13502,21 +11504,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/LogEnd" => {
                     #[allow(non_camel_case_types)]
                     struct LogEndSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::LogEndRequest>
-                    for LogEndSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::LogEndRequest> for LogEndSvc<T> {
                         type Response = super::LogEndAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::LogEndRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::LogEndRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::log_end(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::log_end(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13529,14 +11522,8 @@ pub mod peer_server {
                         let method = LogEndSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13545,23 +11532,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/CorrectPosition" => {
                     #[allow(non_camel_case_types)]
                     struct CorrectPositionSvc<T: Peer>(pub Arc<T>);
-                    impl<
-                        T: Peer,
-                    > tonic::server::UnaryService<super::CorrectPositionRequest>
-                    for CorrectPositionSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::CorrectPositionRequest> for CorrectPositionSvc<T> {
                         type Response = super::CorrectPositionAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CorrectPositionRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::CorrectPositionRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::correct_position(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::correct_position(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13574,14 +11550,8 @@ pub mod peer_server {
                         let method = CorrectPositionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13590,21 +11560,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/SetCursor" => {
                     #[allow(non_camel_case_types)]
                     struct SetCursorSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ForwardedSetCursor>
-                    for SetCursorSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::ForwardedSetCursor> for SetCursorSvc<T> {
                         type Response = super::SetCursorAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ForwardedSetCursor>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ForwardedSetCursor>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::set_cursor(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::set_cursor(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13617,14 +11578,8 @@ pub mod peer_server {
                         let method = SetCursorSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13633,23 +11588,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/FetchCursor" => {
                     #[allow(non_camel_case_types)]
                     struct FetchCursorSvc<T: Peer>(pub Arc<T>);
-                    impl<
-                        T: Peer,
-                    > tonic::server::UnaryService<super::ForwardedFetchCursor>
-                    for FetchCursorSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::ForwardedFetchCursor> for FetchCursorSvc<T> {
                         type Response = super::FetchCursorAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ForwardedFetchCursor>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ForwardedFetchCursor>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::fetch_cursor(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::fetch_cursor(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13662,14 +11606,8 @@ pub mod peer_server {
                         let method = FetchCursorSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13678,21 +11616,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/Fetch" => {
                     #[allow(non_camel_case_types)]
                     struct FetchSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::FetchRequest>
-                    for FetchSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::FetchRequest> for FetchSvc<T> {
                         type Response = super::FetchAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FetchRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::FetchRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::fetch(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::fetch(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13705,14 +11634,8 @@ pub mod peer_server {
                         let method = FetchSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13721,21 +11644,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/TellUnread" => {
                     #[allow(non_camel_case_types)]
                     struct TellUnreadSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::UnreadPartitions>
-                    for TellUnreadSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::UnreadPartitions> for TellUnreadSvc<T> {
                         type Response = super::UnreadAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnreadPartitions>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::UnreadPartitions>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::tell_unread(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::tell_unread(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13748,14 +11662,8 @@ pub mod peer_server {
                         let method = TellUnreadSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13764,23 +11672,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/FetchAccessStanding" => {
                     #[allow(non_camel_case_types)]
                     struct FetchAccessStandingSvc<T: Peer>(pub Arc<T>);
-                    impl<
-                        T: Peer,
-                    > tonic::server::UnaryService<super::AccessStandingRequest>
-                    for FetchAccessStandingSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::AccessStandingRequest> for FetchAccessStandingSvc<T> {
                         type Response = super::AccessStanding;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AccessStandingRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::AccessStandingRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::fetch_access_standing(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::fetch_access_standing(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13793,14 +11690,8 @@ pub mod peer_server {
                         let method = FetchAccessStandingSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13809,21 +11700,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/Report" => {
                     #[allow(non_camel_case_types)]
                     struct ReportSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ReportRequest>
-                    for ReportSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::ReportRequest> for ReportSvc<T> {
                         type Response = super::ServerReport;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReportRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ReportRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::report(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::report(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13836,14 +11718,8 @@ pub mod peer_server {
                         let method = ReportSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13852,21 +11728,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/FetchCommitted" => {
                     #[allow(non_camel_case_types)]
                     struct FetchCommittedSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::CommittedRequest>
-                    for FetchCommittedSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::CommittedRequest> for FetchCommittedSvc<T> {
                         type Response = super::CommittedAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CommittedRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::CommittedRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::fetch_committed(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::fetch_committed(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13879,14 +11746,8 @@ pub mod peer_server {
                         let method = FetchCommittedSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13895,21 +11756,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/FetchGroupStreams" => {
                     #[allow(non_camel_case_types)]
                     struct FetchGroupStreamsSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::GroupStreamsRequest>
-                    for FetchGroupStreamsSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::GroupStreamsRequest> for FetchGroupStreamsSvc<T> {
                         type Response = super::GroupStreamsAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GroupStreamsRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::GroupStreamsRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::fetch_group_streams(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::fetch_group_streams(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13922,14 +11774,8 @@ pub mod peer_server {
                         let method = FetchGroupStreamsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13938,21 +11784,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/ChangeKafkaOffsets" => {
                     #[allow(non_camel_case_types)]
                     struct ChangeKafkaOffsetsSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::KafkaOffsetChanges>
-                    for ChangeKafkaOffsetsSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::KafkaOffsetChanges> for ChangeKafkaOffsetsSvc<T> {
                         type Response = super::KafkaOffsetChangesAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::KafkaOffsetChanges>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::KafkaOffsetChanges>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::change_kafka_offsets(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::change_kafka_offsets(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13965,14 +11802,8 @@ pub mod peer_server {
                         let method = ChangeKafkaOffsetsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13981,21 +11812,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/OpenName" => {
                     #[allow(non_camel_case_types)]
                     struct OpenNameSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::OpenNameRequest>
-                    for OpenNameSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::OpenNameRequest> for OpenNameSvc<T> {
                         type Response = super::OpenNameAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::OpenNameRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::OpenNameRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::open_name(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::open_name(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -14008,14 +11830,8 @@ pub mod peer_server {
                         let method = OpenNameSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14024,23 +11840,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/JoinTransaction" => {
                     #[allow(non_camel_case_types)]
                     struct JoinTransactionSvc<T: Peer>(pub Arc<T>);
-                    impl<
-                        T: Peer,
-                    > tonic::server::UnaryService<super::JoinTransactionRequest>
-                    for JoinTransactionSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::JoinTransactionRequest> for JoinTransactionSvc<T> {
                         type Response = super::JoinTransactionAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::JoinTransactionRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::JoinTransactionRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::join_transaction(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::join_transaction(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -14053,14 +11858,8 @@ pub mod peer_server {
                         let method = JoinTransactionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14069,23 +11868,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/EndTransaction" => {
                     #[allow(non_camel_case_types)]
                     struct EndTransactionSvc<T: Peer>(pub Arc<T>);
-                    impl<
-                        T: Peer,
-                    > tonic::server::UnaryService<super::ForwardedEndTransaction>
-                    for EndTransactionSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::ForwardedEndTransaction> for EndTransactionSvc<T> {
                         type Response = super::EndTransactionAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ForwardedEndTransaction>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ForwardedEndTransaction>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::end_transaction(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::end_transaction(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -14098,14 +11886,8 @@ pub mod peer_server {
                         let method = EndTransactionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14114,24 +11896,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/FetchTransactionStanding" => {
                     #[allow(non_camel_case_types)]
                     struct FetchTransactionStandingSvc<T: Peer>(pub Arc<T>);
-                    impl<
-                        T: Peer,
-                    > tonic::server::UnaryService<super::TransactionStandingRequest>
-                    for FetchTransactionStandingSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::TransactionStandingRequest> for FetchTransactionStandingSvc<T> {
                         type Response = super::TransactionStandingAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::TransactionStandingRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::TransactionStandingRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::fetch_transaction_standing(&inner, request)
-                                    .await
-                            };
+                            let fut = async move { <T as Peer>::fetch_transaction_standing(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -14144,14 +11914,8 @@ pub mod peer_server {
                         let method = FetchTransactionStandingSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14160,21 +11924,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/ListNames" => {
                     #[allow(non_camel_case_types)]
                     struct ListNamesSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ListNamesRequest>
-                    for ListNamesSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::ListNamesRequest> for ListNamesSvc<T> {
                         type Response = super::ListNamesAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListNamesRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ListNamesRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::list_names(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::list_names(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -14187,14 +11942,8 @@ pub mod peer_server {
                         let method = ListNamesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14203,21 +11952,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/ChangeName" => {
                     #[allow(non_camel_case_types)]
                     struct ChangeNameSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ChangeNameRequest>
-                    for ChangeNameSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::ChangeNameRequest> for ChangeNameSvc<T> {
                         type Response = super::ChangeNameAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ChangeNameRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ChangeNameRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::change_name(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::change_name(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -14230,14 +11970,8 @@ pub mod peer_server {
                         let method = ChangeNameSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14246,21 +11980,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/Prepare" => {
                     #[allow(non_camel_case_types)]
                     struct PrepareSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::PrepareRequest>
-                    for PrepareSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::PrepareRequest> for PrepareSvc<T> {
                         type Response = super::PrepareAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PrepareRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::PrepareRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::prepare(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::prepare(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -14273,14 +11998,8 @@ pub mod peer_server {
                         let method = PrepareSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14289,21 +12008,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/WriteMarkers" => {
                     #[allow(non_camel_case_types)]
                     struct WriteMarkersSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::WriteMarkersRequest>
-                    for WriteMarkersSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::WriteMarkersRequest> for WriteMarkersSvc<T> {
                         type Response = super::WriteMarkersAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::WriteMarkersRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::WriteMarkersRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::write_markers(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::write_markers(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -14316,14 +12026,8 @@ pub mod peer_server {
                         let method = WriteMarkersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14332,21 +12036,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/AskQueueStore" => {
                     #[allow(non_camel_case_types)]
                     struct AskQueueStoreSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::QueueStoreRequest>
-                    for AskQueueStoreSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::QueueStoreRequest> for AskQueueStoreSvc<T> {
                         type Response = super::QueueAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::QueueStoreRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::QueueStoreRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::ask_queue_store(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::ask_queue_store(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -14359,14 +12054,8 @@ pub mod peer_server {
                         let method = AskQueueStoreSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14375,21 +12064,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/TakeFromQueue" => {
                     #[allow(non_camel_case_types)]
                     struct TakeFromQueueSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::QueueTakeRequest>
-                    for TakeFromQueueSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::QueueTakeRequest> for TakeFromQueueSvc<T> {
                         type Response = super::QueueAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::QueueTakeRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::QueueTakeRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::take_from_queue(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::take_from_queue(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -14402,14 +12082,8 @@ pub mod peer_server {
                         let method = TakeFromQueueSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14418,21 +12092,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/SettleInQueue" => {
                     #[allow(non_camel_case_types)]
                     struct SettleInQueueSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::QueueSettleRequest>
-                    for SettleInQueueSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::QueueSettleRequest> for SettleInQueueSvc<T> {
                         type Response = super::QueueAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::QueueSettleRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::QueueSettleRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::settle_in_queue(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::settle_in_queue(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -14445,14 +12110,8 @@ pub mod peer_server {
                         let method = SettleInQueueSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14461,23 +12120,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/FetchQueueProgress" => {
                     #[allow(non_camel_case_types)]
                     struct FetchQueueProgressSvc<T: Peer>(pub Arc<T>);
-                    impl<
-                        T: Peer,
-                    > tonic::server::UnaryService<super::QueueProgressRequest>
-                    for FetchQueueProgressSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::QueueProgressRequest> for FetchQueueProgressSvc<T> {
                         type Response = super::QueueAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::QueueProgressRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::QueueProgressRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::fetch_queue_progress(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::fetch_queue_progress(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -14490,14 +12138,8 @@ pub mod peer_server {
                         let method = FetchQueueProgressSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14506,21 +12148,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/ChangeQueuePartition" => {
                     #[allow(non_camel_case_types)]
                     struct ChangeQueuePartitionSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::QueueChangeRequest>
-                    for ChangeQueuePartitionSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::QueueChangeRequest> for ChangeQueuePartitionSvc<T> {
                         type Response = super::QueueAnswer;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::QueueChangeRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::QueueChangeRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::change_queue_partition(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::change_queue_partition(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -14533,14 +12166,8 @@ pub mod peer_server {
                         let method = ChangeQueuePartitionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14549,21 +12176,12 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/AskLinks" => {
                     #[allow(non_camel_case_types)]
                     struct AskLinksSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::LinkWords>
-                    for AskLinksSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::LinkWords> for AskLinksSvc<T> {
                         type Response = super::LinkWords;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::LinkWords>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::LinkWords>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::ask_links(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::ask_links(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -14576,14 +12194,8 @@ pub mod peer_server {
                         let method = AskLinksSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14592,26 +12204,16 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/Publish" => {
                     #[allow(non_camel_case_types)]
                     struct PublishSvc<T: Peer>(pub Arc<T>);
-                    impl<
-                        T: Peer,
-                    > tonic::server::StreamingService<super::ForwardedPublish>
-                    for PublishSvc<T> {
+                    impl<T: Peer> tonic::server::StreamingService<super::ForwardedPublish> for PublishSvc<T> {
                         type Response = super::ForwardedOutcome;
                         type ResponseStream = T::PublishStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
                         fn call(
                             &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::ForwardedPublish>,
-                            >,
+                            request: tonic::Request<tonic::Streaming<super::ForwardedPublish>>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::publish(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::publish(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -14624,38 +12226,20 @@ pub mod peer_server {
                         let method = PublishSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -14838,15 +12422,9 @@ pub struct ReadResponse {
 }
 /// Generated client implementations.
 pub mod batches_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     #[derive(Debug, Clone)]
     pub struct BatchesClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -14877,22 +12455,16 @@ pub mod batches_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> BatchesClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> BatchesClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             BatchesClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -14939,25 +12511,16 @@ pub mod batches_client {
         pub async fn append(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::AppendRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::AppendResponse>>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::AppendResponse>>, tonic::Status>
+        {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Batches/Append",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Batches/Append");
             let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Batches", "Append"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Batches", "Append"));
             self.inner.streaming(req, path, codec).await
         }
         /// Reads a partition as `Subscribe` of the Liftbridge API does, in whole batches. There is no reverse order, and no
@@ -14965,46 +12528,28 @@ pub mod batches_client {
         pub async fn read(
             &mut self,
             request: impl tonic::IntoRequest<crate::api::SubscribeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::ReadResponse>>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::ReadResponse>>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Batches/Read",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Batches/Read");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Batches", "Read"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Batches", "Read"));
             self.inner.server_streaming(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod batches_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with BatchesServer.
     #[async_trait]
     pub trait Batches: std::marker::Send + std::marker::Sync + 'static {
         /// Server streaming response type for the Append method.
-        type AppendStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::AppendResponse, tonic::Status>,
-            >
+        type AppendStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::AppendResponse, tonic::Status>>
             + std::marker::Send
             + 'static;
         /// Appends batches to one partition, in their order. Each stored batch is answered, in the same order.
@@ -15021,9 +12566,7 @@ pub mod batches_server {
             request: tonic::Request<tonic::Streaming<super::AppendRequest>>,
         ) -> std::result::Result<tonic::Response<Self::AppendStream>, tonic::Status>;
         /// Server streaming response type for the Read method.
-        type ReadStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::ReadResponse, tonic::Status>,
-            >
+        type ReadStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::ReadResponse, tonic::Status>>
             + std::marker::Send
             + 'static;
         /// Reads a partition as `Subscribe` of the Liftbridge API does, in whole batches. There is no reverse order, and no
@@ -15054,10 +12597,7 @@ pub mod batches_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -15101,10 +12641,7 @@ pub mod batches_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -15112,26 +12649,16 @@ pub mod batches_server {
                 "/liftbridge.v1.Batches/Append" => {
                     #[allow(non_camel_case_types)]
                     struct AppendSvc<T: Batches>(pub Arc<T>);
-                    impl<
-                        T: Batches,
-                    > tonic::server::StreamingService<super::AppendRequest>
-                    for AppendSvc<T> {
+                    impl<T: Batches> tonic::server::StreamingService<super::AppendRequest> for AppendSvc<T> {
                         type Response = super::AppendResponse;
                         type ResponseStream = T::AppendStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
                         fn call(
                             &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::AppendRequest>,
-                            >,
+                            request: tonic::Request<tonic::Streaming<super::AppendRequest>>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Batches>::append(&inner, request).await
-                            };
+                            let fut = async move { <T as Batches>::append(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -15144,14 +12671,8 @@ pub mod batches_server {
                         let method = AppendSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
@@ -15160,24 +12681,13 @@ pub mod batches_server {
                 "/liftbridge.v1.Batches/Read" => {
                     #[allow(non_camel_case_types)]
                     struct ReadSvc<T: Batches>(pub Arc<T>);
-                    impl<
-                        T: Batches,
-                    > tonic::server::ServerStreamingService<crate::api::SubscribeRequest>
-                    for ReadSvc<T> {
+                    impl<T: Batches> tonic::server::ServerStreamingService<crate::api::SubscribeRequest> for ReadSvc<T> {
                         type Response = super::ReadResponse;
                         type ResponseStream = T::ReadStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::api::SubscribeRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<crate::api::SubscribeRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Batches>::read(&inner, request).await
-                            };
+                            let fut = async move { <T as Batches>::read(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -15190,38 +12700,20 @@ pub mod batches_server {
                         let method = ReadSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.server_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -15284,10 +12776,7 @@ pub struct BatchedMessage {
     #[prost(bytes = "bytes", tag = "2")]
     pub value: ::prost::bytes::Bytes,
     #[prost(map = "string, bytes", tag = "3")]
-    pub headers: ::std::collections::HashMap<
-        ::prost::alloc::string::String,
-        ::prost::bytes::Bytes,
-    >,
+    pub headers: ::std::collections::HashMap<::prost::alloc::string::String, ::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PublishBatchResponse {
@@ -15347,15 +12836,9 @@ pub struct DescribedProducer {
 }
 /// Generated client implementations.
 pub mod producers_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     #[derive(Debug, Clone)]
     pub struct ProducersClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -15386,22 +12869,16 @@ pub mod producers_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> ProducersClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> ProducersClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ProducersClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -15443,50 +12920,30 @@ pub mod producers_client {
         pub async fn open_producer(
             &mut self,
             request: impl tonic::IntoRequest<super::OpenProducerRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::OpenProducerResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::OpenProducerResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Producers/OpenProducer",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Producers/OpenProducer");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Producers", "OpenProducer"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Producers", "OpenProducer"));
             self.inner.unary(req, path, codec).await
         }
         /// Stores messages in a row in one partition: all of them or none. Any server answers. Errors are those of `Publish`.
         pub async fn publish_batch(
             &mut self,
             request: impl tonic::IntoRequest<super::PublishBatchRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PublishBatchResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::PublishBatchResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Producers/PublishBatch",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Producers/PublishBatch");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Producers", "PublishBatch"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Producers", "PublishBatch"));
             self.inner.unary(req, path, codec).await
         }
         /// What one partition knows of producers and message ids. Its leader answers. NOT_FOUND: there is no such partition.
@@ -15494,38 +12951,22 @@ pub mod producers_client {
         pub async fn describe_producers(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeProducersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeProducersResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::DescribeProducersResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Producers/DescribeProducers",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Producers/DescribeProducers");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Producers", "DescribeProducers"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Producers", "DescribeProducers"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod producers_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ProducersServer.
     #[async_trait]
@@ -15537,27 +12978,18 @@ pub mod producers_server {
         async fn open_producer(
             &self,
             request: tonic::Request<super::OpenProducerRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::OpenProducerResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::OpenProducerResponse>, tonic::Status>;
         /// Stores messages in a row in one partition: all of them or none. Any server answers. Errors are those of `Publish`.
         async fn publish_batch(
             &self,
             request: tonic::Request<super::PublishBatchRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PublishBatchResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::PublishBatchResponse>, tonic::Status>;
         /// What one partition knows of producers and message ids. Its leader answers. NOT_FOUND: there is no such partition.
         /// FAILED_PRECONDITION: another server leads it, or it is paused.
         async fn describe_producers(
             &self,
             request: tonic::Request<super::DescribeProducersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeProducersResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::DescribeProducersResponse>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct ProducersServer<T> {
@@ -15580,10 +13012,7 @@ pub mod producers_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -15627,10 +13056,7 @@ pub mod producers_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -15638,23 +13064,12 @@ pub mod producers_server {
                 "/liftbridge.v1.Producers/OpenProducer" => {
                     #[allow(non_camel_case_types)]
                     struct OpenProducerSvc<T: Producers>(pub Arc<T>);
-                    impl<
-                        T: Producers,
-                    > tonic::server::UnaryService<super::OpenProducerRequest>
-                    for OpenProducerSvc<T> {
+                    impl<T: Producers> tonic::server::UnaryService<super::OpenProducerRequest> for OpenProducerSvc<T> {
                         type Response = super::OpenProducerResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::OpenProducerRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::OpenProducerRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Producers>::open_producer(&inner, request).await
-                            };
+                            let fut = async move { <T as Producers>::open_producer(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -15667,14 +13082,8 @@ pub mod producers_server {
                         let method = OpenProducerSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -15683,23 +13092,12 @@ pub mod producers_server {
                 "/liftbridge.v1.Producers/PublishBatch" => {
                     #[allow(non_camel_case_types)]
                     struct PublishBatchSvc<T: Producers>(pub Arc<T>);
-                    impl<
-                        T: Producers,
-                    > tonic::server::UnaryService<super::PublishBatchRequest>
-                    for PublishBatchSvc<T> {
+                    impl<T: Producers> tonic::server::UnaryService<super::PublishBatchRequest> for PublishBatchSvc<T> {
                         type Response = super::PublishBatchResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PublishBatchRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::PublishBatchRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Producers>::publish_batch(&inner, request).await
-                            };
+                            let fut = async move { <T as Producers>::publish_batch(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -15712,14 +13110,8 @@ pub mod producers_server {
                         let method = PublishBatchSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -15728,23 +13120,12 @@ pub mod producers_server {
                 "/liftbridge.v1.Producers/DescribeProducers" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeProducersSvc<T: Producers>(pub Arc<T>);
-                    impl<
-                        T: Producers,
-                    > tonic::server::UnaryService<super::DescribeProducersRequest>
-                    for DescribeProducersSvc<T> {
+                    impl<T: Producers> tonic::server::UnaryService<super::DescribeProducersRequest> for DescribeProducersSvc<T> {
                         type Response = super::DescribeProducersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeProducersRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::DescribeProducersRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Producers>::describe_producers(&inner, request).await
-                            };
+                            let fut = async move { <T as Producers>::describe_producers(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -15757,38 +13138,20 @@ pub mod producers_server {
                         let method = DescribeProducersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -16070,15 +13433,9 @@ impl RestoreMode {
 }
 /// Generated client implementations.
 pub mod archive_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     #[derive(Debug, Clone)]
     pub struct ArchiveClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -16109,22 +13466,16 @@ pub mod archive_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> ArchiveClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> ArchiveClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ArchiveClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -16163,125 +13514,75 @@ pub mod archive_client {
         pub async fn archive_status(
             &mut self,
             request: impl tonic::IntoRequest<super::ArchiveStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ArchiveStatusResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ArchiveStatusResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Archive/ArchiveStatus",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/ArchiveStatus");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Archive", "ArchiveStatus"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "ArchiveStatus"));
             self.inner.unary(req, path, codec).await
         }
         /// The archived messages of a partition, and the files of the called server.
         pub async fn explain_archive(
             &mut self,
             request: impl tonic::IntoRequest<super::ExplainArchiveRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ExplainArchiveResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ExplainArchiveResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Archive/ExplainArchive",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/ExplainArchive");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Archive", "ExplainArchive"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "ExplainArchive"));
             self.inner.unary(req, path, codec).await
         }
         /// Lets all servers upload now, and writes a catalogue.
         pub async fn upload_now(
             &mut self,
             request: impl tonic::IntoRequest<super::UploadNowRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UploadNowResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::UploadNowResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Archive/UploadNow",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/UploadNow");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Archive", "UploadNow"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "UploadNow"));
             self.inner.unary(req, path, codec).await
         }
         /// Does the same, and deletes the objects that nothing refers to.
         pub async fn sweep_archive(
             &mut self,
             request: impl tonic::IntoRequest<super::SweepArchiveRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SweepArchiveResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::SweepArchiveResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Archive/SweepArchive",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/SweepArchive");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Archive", "SweepArchive"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "SweepArchive"));
             self.inner.unary(req, path, codec).await
         }
         /// Compares the metadata with the store. Leaders upload damaged ranges again if they still have them.
         pub async fn verify_archive(
             &mut self,
             request: impl tonic::IntoRequest<super::VerifyArchiveRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::VerifyArchiveResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::VerifyArchiveResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Archive/VerifyArchive",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/VerifyArchive");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Archive", "VerifyArchive"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "VerifyArchive"));
             self.inner.unary(req, path, codec).await
         }
         /// Uploads all streams, and keeps this state until the backup is deleted.
@@ -16292,179 +13593,106 @@ pub mod archive_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Archive/CreateBackup",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/CreateBackup");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Archive", "CreateBackup"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "CreateBackup"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn list_backups(
             &mut self,
             request: impl tonic::IntoRequest<super::ListBackupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListBackupsResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ListBackupsResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Archive/ListBackups",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/ListBackups");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Archive", "ListBackups"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "ListBackups"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn delete_backup(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteBackupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteBackupResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::DeleteBackupResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Archive/DeleteBackup",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/DeleteBackup");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Archive", "DeleteBackup"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "DeleteBackup"));
             self.inner.unary(req, path, codec).await
         }
         /// Creates streams from an archive. It never changes a stream that exists.
         pub async fn restore(
             &mut self,
             request: impl tonic::IntoRequest<super::RestoreRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RestoreResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::RestoreResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Archive/Restore",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/Restore");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Archive", "Restore"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "Restore"));
             self.inner.unary(req, path, codec).await
         }
         /// Creates a stream that takes only imported batches, or continues an interrupted import.
         pub async fn begin_import(
             &mut self,
             request: impl tonic::IntoRequest<super::BeginImportRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::BeginImportResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::BeginImportResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Archive/BeginImport",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/BeginImport");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Archive", "BeginImport"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "BeginImport"));
             self.inner.unary(req, path, codec).await
         }
         /// Only the leader of the partition answers.
         pub async fn import_batches(
             &mut self,
             request: impl tonic::IntoRequest<super::ImportBatchesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ImportBatchesResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ImportBatchesResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Archive/ImportBatches",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/ImportBatches");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Archive", "ImportBatches"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "ImportBatches"));
             self.inner.unary(req, path, codec).await
         }
         /// Opens the stream to publishers.
         pub async fn finish_import(
             &mut self,
             request: impl tonic::IntoRequest<super::FinishImportRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::FinishImportResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::FinishImportResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Archive/FinishImport",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/FinishImport");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Archive", "FinishImport"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "FinishImport"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod archive_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ArchiveServer.
     #[async_trait]
@@ -16473,42 +13701,27 @@ pub mod archive_server {
         async fn archive_status(
             &self,
             request: tonic::Request<super::ArchiveStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ArchiveStatusResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ArchiveStatusResponse>, tonic::Status>;
         /// The archived messages of a partition, and the files of the called server.
         async fn explain_archive(
             &self,
             request: tonic::Request<super::ExplainArchiveRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ExplainArchiveResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ExplainArchiveResponse>, tonic::Status>;
         /// Lets all servers upload now, and writes a catalogue.
         async fn upload_now(
             &self,
             request: tonic::Request<super::UploadNowRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UploadNowResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::UploadNowResponse>, tonic::Status>;
         /// Does the same, and deletes the objects that nothing refers to.
         async fn sweep_archive(
             &self,
             request: tonic::Request<super::SweepArchiveRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SweepArchiveResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::SweepArchiveResponse>, tonic::Status>;
         /// Compares the metadata with the store. Leaders upload damaged ranges again if they still have them.
         async fn verify_archive(
             &self,
             request: tonic::Request<super::VerifyArchiveRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::VerifyArchiveResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::VerifyArchiveResponse>, tonic::Status>;
         /// Uploads all streams, and keeps this state until the backup is deleted.
         async fn create_backup(
             &self,
@@ -16517,17 +13730,11 @@ pub mod archive_server {
         async fn list_backups(
             &self,
             request: tonic::Request<super::ListBackupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListBackupsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListBackupsResponse>, tonic::Status>;
         async fn delete_backup(
             &self,
             request: tonic::Request<super::DeleteBackupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteBackupResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::DeleteBackupResponse>, tonic::Status>;
         /// Creates streams from an archive. It never changes a stream that exists.
         async fn restore(
             &self,
@@ -16537,26 +13744,17 @@ pub mod archive_server {
         async fn begin_import(
             &self,
             request: tonic::Request<super::BeginImportRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::BeginImportResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::BeginImportResponse>, tonic::Status>;
         /// Only the leader of the partition answers.
         async fn import_batches(
             &self,
             request: tonic::Request<super::ImportBatchesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ImportBatchesResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ImportBatchesResponse>, tonic::Status>;
         /// Opens the stream to publishers.
         async fn finish_import(
             &self,
             request: tonic::Request<super::FinishImportRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::FinishImportResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::FinishImportResponse>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct ArchiveServer<T> {
@@ -16579,10 +13777,7 @@ pub mod archive_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -16626,10 +13821,7 @@ pub mod archive_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -16637,23 +13829,12 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/ArchiveStatus" => {
                     #[allow(non_camel_case_types)]
                     struct ArchiveStatusSvc<T: Archive>(pub Arc<T>);
-                    impl<
-                        T: Archive,
-                    > tonic::server::UnaryService<super::ArchiveStatusRequest>
-                    for ArchiveStatusSvc<T> {
+                    impl<T: Archive> tonic::server::UnaryService<super::ArchiveStatusRequest> for ArchiveStatusSvc<T> {
                         type Response = super::ArchiveStatusResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ArchiveStatusRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ArchiveStatusRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Archive>::archive_status(&inner, request).await
-                            };
+                            let fut = async move { <T as Archive>::archive_status(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -16666,14 +13847,8 @@ pub mod archive_server {
                         let method = ArchiveStatusSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -16682,23 +13857,12 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/ExplainArchive" => {
                     #[allow(non_camel_case_types)]
                     struct ExplainArchiveSvc<T: Archive>(pub Arc<T>);
-                    impl<
-                        T: Archive,
-                    > tonic::server::UnaryService<super::ExplainArchiveRequest>
-                    for ExplainArchiveSvc<T> {
+                    impl<T: Archive> tonic::server::UnaryService<super::ExplainArchiveRequest> for ExplainArchiveSvc<T> {
                         type Response = super::ExplainArchiveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ExplainArchiveRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ExplainArchiveRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Archive>::explain_archive(&inner, request).await
-                            };
+                            let fut = async move { <T as Archive>::explain_archive(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -16711,14 +13875,8 @@ pub mod archive_server {
                         let method = ExplainArchiveSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -16727,21 +13885,12 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/UploadNow" => {
                     #[allow(non_camel_case_types)]
                     struct UploadNowSvc<T: Archive>(pub Arc<T>);
-                    impl<T: Archive> tonic::server::UnaryService<super::UploadNowRequest>
-                    for UploadNowSvc<T> {
+                    impl<T: Archive> tonic::server::UnaryService<super::UploadNowRequest> for UploadNowSvc<T> {
                         type Response = super::UploadNowResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UploadNowRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::UploadNowRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Archive>::upload_now(&inner, request).await
-                            };
+                            let fut = async move { <T as Archive>::upload_now(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -16754,14 +13903,8 @@ pub mod archive_server {
                         let method = UploadNowSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -16770,23 +13913,12 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/SweepArchive" => {
                     #[allow(non_camel_case_types)]
                     struct SweepArchiveSvc<T: Archive>(pub Arc<T>);
-                    impl<
-                        T: Archive,
-                    > tonic::server::UnaryService<super::SweepArchiveRequest>
-                    for SweepArchiveSvc<T> {
+                    impl<T: Archive> tonic::server::UnaryService<super::SweepArchiveRequest> for SweepArchiveSvc<T> {
                         type Response = super::SweepArchiveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SweepArchiveRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::SweepArchiveRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Archive>::sweep_archive(&inner, request).await
-                            };
+                            let fut = async move { <T as Archive>::sweep_archive(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -16799,14 +13931,8 @@ pub mod archive_server {
                         let method = SweepArchiveSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -16815,23 +13941,12 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/VerifyArchive" => {
                     #[allow(non_camel_case_types)]
                     struct VerifyArchiveSvc<T: Archive>(pub Arc<T>);
-                    impl<
-                        T: Archive,
-                    > tonic::server::UnaryService<super::VerifyArchiveRequest>
-                    for VerifyArchiveSvc<T> {
+                    impl<T: Archive> tonic::server::UnaryService<super::VerifyArchiveRequest> for VerifyArchiveSvc<T> {
                         type Response = super::VerifyArchiveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::VerifyArchiveRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::VerifyArchiveRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Archive>::verify_archive(&inner, request).await
-                            };
+                            let fut = async move { <T as Archive>::verify_archive(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -16844,14 +13959,8 @@ pub mod archive_server {
                         let method = VerifyArchiveSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -16860,23 +13969,12 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/CreateBackup" => {
                     #[allow(non_camel_case_types)]
                     struct CreateBackupSvc<T: Archive>(pub Arc<T>);
-                    impl<
-                        T: Archive,
-                    > tonic::server::UnaryService<super::CreateBackupRequest>
-                    for CreateBackupSvc<T> {
+                    impl<T: Archive> tonic::server::UnaryService<super::CreateBackupRequest> for CreateBackupSvc<T> {
                         type Response = super::Backup;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateBackupRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::CreateBackupRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Archive>::create_backup(&inner, request).await
-                            };
+                            let fut = async move { <T as Archive>::create_backup(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -16889,14 +13987,8 @@ pub mod archive_server {
                         let method = CreateBackupSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -16905,23 +13997,12 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/ListBackups" => {
                     #[allow(non_camel_case_types)]
                     struct ListBackupsSvc<T: Archive>(pub Arc<T>);
-                    impl<
-                        T: Archive,
-                    > tonic::server::UnaryService<super::ListBackupsRequest>
-                    for ListBackupsSvc<T> {
+                    impl<T: Archive> tonic::server::UnaryService<super::ListBackupsRequest> for ListBackupsSvc<T> {
                         type Response = super::ListBackupsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListBackupsRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ListBackupsRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Archive>::list_backups(&inner, request).await
-                            };
+                            let fut = async move { <T as Archive>::list_backups(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -16934,14 +14015,8 @@ pub mod archive_server {
                         let method = ListBackupsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -16950,23 +14025,12 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/DeleteBackup" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteBackupSvc<T: Archive>(pub Arc<T>);
-                    impl<
-                        T: Archive,
-                    > tonic::server::UnaryService<super::DeleteBackupRequest>
-                    for DeleteBackupSvc<T> {
+                    impl<T: Archive> tonic::server::UnaryService<super::DeleteBackupRequest> for DeleteBackupSvc<T> {
                         type Response = super::DeleteBackupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteBackupRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::DeleteBackupRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Archive>::delete_backup(&inner, request).await
-                            };
+                            let fut = async move { <T as Archive>::delete_backup(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -16979,14 +14043,8 @@ pub mod archive_server {
                         let method = DeleteBackupSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -16995,21 +14053,12 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/Restore" => {
                     #[allow(non_camel_case_types)]
                     struct RestoreSvc<T: Archive>(pub Arc<T>);
-                    impl<T: Archive> tonic::server::UnaryService<super::RestoreRequest>
-                    for RestoreSvc<T> {
+                    impl<T: Archive> tonic::server::UnaryService<super::RestoreRequest> for RestoreSvc<T> {
                         type Response = super::RestoreResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RestoreRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::RestoreRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Archive>::restore(&inner, request).await
-                            };
+                            let fut = async move { <T as Archive>::restore(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -17022,14 +14071,8 @@ pub mod archive_server {
                         let method = RestoreSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -17038,23 +14081,12 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/BeginImport" => {
                     #[allow(non_camel_case_types)]
                     struct BeginImportSvc<T: Archive>(pub Arc<T>);
-                    impl<
-                        T: Archive,
-                    > tonic::server::UnaryService<super::BeginImportRequest>
-                    for BeginImportSvc<T> {
+                    impl<T: Archive> tonic::server::UnaryService<super::BeginImportRequest> for BeginImportSvc<T> {
                         type Response = super::BeginImportResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::BeginImportRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::BeginImportRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Archive>::begin_import(&inner, request).await
-                            };
+                            let fut = async move { <T as Archive>::begin_import(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -17067,14 +14099,8 @@ pub mod archive_server {
                         let method = BeginImportSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -17083,23 +14109,12 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/ImportBatches" => {
                     #[allow(non_camel_case_types)]
                     struct ImportBatchesSvc<T: Archive>(pub Arc<T>);
-                    impl<
-                        T: Archive,
-                    > tonic::server::UnaryService<super::ImportBatchesRequest>
-                    for ImportBatchesSvc<T> {
+                    impl<T: Archive> tonic::server::UnaryService<super::ImportBatchesRequest> for ImportBatchesSvc<T> {
                         type Response = super::ImportBatchesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ImportBatchesRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ImportBatchesRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Archive>::import_batches(&inner, request).await
-                            };
+                            let fut = async move { <T as Archive>::import_batches(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -17112,14 +14127,8 @@ pub mod archive_server {
                         let method = ImportBatchesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -17128,23 +14137,12 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/FinishImport" => {
                     #[allow(non_camel_case_types)]
                     struct FinishImportSvc<T: Archive>(pub Arc<T>);
-                    impl<
-                        T: Archive,
-                    > tonic::server::UnaryService<super::FinishImportRequest>
-                    for FinishImportSvc<T> {
+                    impl<T: Archive> tonic::server::UnaryService<super::FinishImportRequest> for FinishImportSvc<T> {
                         type Response = super::FinishImportResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FinishImportRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::FinishImportRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Archive>::finish_import(&inner, request).await
-                            };
+                            let fut = async move { <T as Archive>::finish_import(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -17157,38 +14155,20 @@ pub mod archive_server {
                         let method = FinishImportSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -17389,10 +14369,7 @@ pub struct SubjectSettings {
 pub struct SetCheckRequest {
     /// Stream settings that are stored as topic configs, such as `liftbridge.schema.check`. An empty value removes one.
     #[prost(map = "string, string", tag = "3")]
-    pub configs: ::std::collections::HashMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
+    pub configs: ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
     #[prost(oneof = "set_check_request::Stream", tags = "1, 2")]
     pub stream: ::core::option::Option<set_check_request::Stream>,
 }
@@ -17410,22 +14387,13 @@ pub mod set_check_request {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StreamChecks {
     #[prost(map = "string, string", tag = "1")]
-    pub configs: ::std::collections::HashMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
+    pub configs: ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
 }
 /// Generated client implementations.
 pub mod schemas_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// With an outside registry, `GetSchema` and `ListSubjects` ask that one, and the other calls about schemas are refused.
     #[derive(Debug, Clone)]
     pub struct SchemasClient<T> {
@@ -17457,22 +14425,16 @@ pub mod schemas_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> SchemasClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> SchemasClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             SchemasClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -17511,148 +14473,88 @@ pub mod schemas_client {
         pub async fn register_schema(
             &mut self,
             request: impl tonic::IntoRequest<super::RegisterSchemaRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RegisteredVersion>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::RegisteredVersion>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Schemas/RegisterSchema",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Schemas/RegisterSchema");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Schemas", "RegisterSchema"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Schemas", "RegisterSchema"));
             self.inner.unary(req, path, codec).await
         }
         /// Says why a schema would be refused. Changes nothing.
         pub async fn check_schema(
             &mut self,
             request: impl tonic::IntoRequest<super::RegisterSchemaRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckSchemaResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::CheckSchemaResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Schemas/CheckSchema",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Schemas/CheckSchema");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Schemas", "CheckSchema"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Schemas", "CheckSchema"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn get_schema(
             &mut self,
             request: impl tonic::IntoRequest<super::GetSchemaRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RegisteredSchema>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::RegisteredSchema>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Schemas/GetSchema",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Schemas/GetSchema");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Schemas", "GetSchema"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Schemas", "GetSchema"));
             self.inner.unary(req, path, codec).await
         }
         /// The subjects that the client may read, in pages.
         pub async fn list_subjects(
             &mut self,
             request: impl tonic::IntoRequest<super::ListSubjectsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListSubjectsResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ListSubjectsResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Schemas/ListSubjects",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Schemas/ListSubjects");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Schemas", "ListSubjects"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Schemas", "ListSubjects"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn delete_schemas(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteSchemasRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteSchemasResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::DeleteSchemasResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Schemas/DeleteSchemas",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Schemas/DeleteSchemas");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Schemas", "DeleteSchemas"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Schemas", "DeleteSchemas"));
             self.inner.unary(req, path, codec).await
         }
         /// Changes the settings that the request has, and answers with those that hold.
         pub async fn configure_subject(
             &mut self,
             request: impl tonic::IntoRequest<super::ConfigureSubjectRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SubjectSettings>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::SubjectSettings>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Schemas/ConfigureSubject",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Schemas/ConfigureSubject");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Schemas", "ConfigureSubject"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Schemas", "ConfigureSubject"));
             self.inner.unary(req, path, codec).await
         }
         /// Changes the checks of a stream that the request names, and answers with all of them.
@@ -17663,31 +14565,18 @@ pub mod schemas_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Schemas/SetCheck",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Schemas/SetCheck");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Schemas", "SetCheck"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Schemas", "SetCheck"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod schemas_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with SchemasServer.
     #[async_trait]
@@ -17696,40 +14585,25 @@ pub mod schemas_server {
         async fn register_schema(
             &self,
             request: tonic::Request<super::RegisterSchemaRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RegisteredVersion>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::RegisteredVersion>, tonic::Status>;
         /// Says why a schema would be refused. Changes nothing.
         async fn check_schema(
             &self,
             request: tonic::Request<super::RegisterSchemaRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckSchemaResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::CheckSchemaResponse>, tonic::Status>;
         async fn get_schema(
             &self,
             request: tonic::Request<super::GetSchemaRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RegisteredSchema>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::RegisteredSchema>, tonic::Status>;
         /// The subjects that the client may read, in pages.
         async fn list_subjects(
             &self,
             request: tonic::Request<super::ListSubjectsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListSubjectsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListSubjectsResponse>, tonic::Status>;
         async fn delete_schemas(
             &self,
             request: tonic::Request<super::DeleteSchemasRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteSchemasResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::DeleteSchemasResponse>, tonic::Status>;
         /// Changes the settings that the request has, and answers with those that hold.
         async fn configure_subject(
             &self,
@@ -17763,10 +14637,7 @@ pub mod schemas_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -17810,10 +14681,7 @@ pub mod schemas_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -17821,23 +14689,12 @@ pub mod schemas_server {
                 "/liftbridge.v1.Schemas/RegisterSchema" => {
                     #[allow(non_camel_case_types)]
                     struct RegisterSchemaSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<super::RegisterSchemaRequest>
-                    for RegisterSchemaSvc<T> {
+                    impl<T: Schemas> tonic::server::UnaryService<super::RegisterSchemaRequest> for RegisterSchemaSvc<T> {
                         type Response = super::RegisteredVersion;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RegisterSchemaRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::RegisterSchemaRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::register_schema(&inner, request).await
-                            };
+                            let fut = async move { <T as Schemas>::register_schema(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -17850,14 +14707,8 @@ pub mod schemas_server {
                         let method = RegisterSchemaSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -17866,23 +14717,12 @@ pub mod schemas_server {
                 "/liftbridge.v1.Schemas/CheckSchema" => {
                     #[allow(non_camel_case_types)]
                     struct CheckSchemaSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<super::RegisterSchemaRequest>
-                    for CheckSchemaSvc<T> {
+                    impl<T: Schemas> tonic::server::UnaryService<super::RegisterSchemaRequest> for CheckSchemaSvc<T> {
                         type Response = super::CheckSchemaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RegisterSchemaRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::RegisterSchemaRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::check_schema(&inner, request).await
-                            };
+                            let fut = async move { <T as Schemas>::check_schema(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -17895,14 +14735,8 @@ pub mod schemas_server {
                         let method = CheckSchemaSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -17911,21 +14745,12 @@ pub mod schemas_server {
                 "/liftbridge.v1.Schemas/GetSchema" => {
                     #[allow(non_camel_case_types)]
                     struct GetSchemaSvc<T: Schemas>(pub Arc<T>);
-                    impl<T: Schemas> tonic::server::UnaryService<super::GetSchemaRequest>
-                    for GetSchemaSvc<T> {
+                    impl<T: Schemas> tonic::server::UnaryService<super::GetSchemaRequest> for GetSchemaSvc<T> {
                         type Response = super::RegisteredSchema;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetSchemaRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::GetSchemaRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::get_schema(&inner, request).await
-                            };
+                            let fut = async move { <T as Schemas>::get_schema(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -17938,14 +14763,8 @@ pub mod schemas_server {
                         let method = GetSchemaSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -17954,23 +14773,12 @@ pub mod schemas_server {
                 "/liftbridge.v1.Schemas/ListSubjects" => {
                     #[allow(non_camel_case_types)]
                     struct ListSubjectsSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<super::ListSubjectsRequest>
-                    for ListSubjectsSvc<T> {
+                    impl<T: Schemas> tonic::server::UnaryService<super::ListSubjectsRequest> for ListSubjectsSvc<T> {
                         type Response = super::ListSubjectsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListSubjectsRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ListSubjectsRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::list_subjects(&inner, request).await
-                            };
+                            let fut = async move { <T as Schemas>::list_subjects(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -17983,14 +14791,8 @@ pub mod schemas_server {
                         let method = ListSubjectsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -17999,23 +14801,12 @@ pub mod schemas_server {
                 "/liftbridge.v1.Schemas/DeleteSchemas" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteSchemasSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<super::DeleteSchemasRequest>
-                    for DeleteSchemasSvc<T> {
+                    impl<T: Schemas> tonic::server::UnaryService<super::DeleteSchemasRequest> for DeleteSchemasSvc<T> {
                         type Response = super::DeleteSchemasResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteSchemasRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::DeleteSchemasRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::delete_schemas(&inner, request).await
-                            };
+                            let fut = async move { <T as Schemas>::delete_schemas(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -18028,14 +14819,8 @@ pub mod schemas_server {
                         let method = DeleteSchemasSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -18044,23 +14829,12 @@ pub mod schemas_server {
                 "/liftbridge.v1.Schemas/ConfigureSubject" => {
                     #[allow(non_camel_case_types)]
                     struct ConfigureSubjectSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<super::ConfigureSubjectRequest>
-                    for ConfigureSubjectSvc<T> {
+                    impl<T: Schemas> tonic::server::UnaryService<super::ConfigureSubjectRequest> for ConfigureSubjectSvc<T> {
                         type Response = super::SubjectSettings;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ConfigureSubjectRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ConfigureSubjectRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::configure_subject(&inner, request).await
-                            };
+                            let fut = async move { <T as Schemas>::configure_subject(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -18073,14 +14847,8 @@ pub mod schemas_server {
                         let method = ConfigureSubjectSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -18089,21 +14857,12 @@ pub mod schemas_server {
                 "/liftbridge.v1.Schemas/SetCheck" => {
                     #[allow(non_camel_case_types)]
                     struct SetCheckSvc<T: Schemas>(pub Arc<T>);
-                    impl<T: Schemas> tonic::server::UnaryService<super::SetCheckRequest>
-                    for SetCheckSvc<T> {
+                    impl<T: Schemas> tonic::server::UnaryService<super::SetCheckRequest> for SetCheckSvc<T> {
                         type Response = super::StreamChecks;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SetCheckRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::SetCheckRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::set_check(&inner, request).await
-                            };
+                            let fut = async move { <T as Schemas>::set_check(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -18116,38 +14875,20 @@ pub mod schemas_server {
                         let method = SetCheckSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -18177,10 +14918,7 @@ pub struct ChangeLinkRequest {
     /// Only say what would happen. For `takeover`, `failover` and `reset`.
     #[prost(bool, tag = "2")]
     pub is_trial: bool,
-    #[prost(
-        oneof = "change_link_request::Change",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 13, 15, 16, 17"
-    )]
+    #[prost(oneof = "change_link_request::Change", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 13, 15, 16, 17")]
     pub change: ::core::option::Option<change_link_request::Change>,
 }
 /// Nested message and enum types in `ChangeLinkRequest`.
@@ -18314,10 +15052,7 @@ pub struct LinkAddress {
     pub servers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Addresses that replace the advertised ones, by the id of the server.
     #[prost(map = "string, string", tag = "2")]
-    pub routes: ::std::collections::HashMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
+    pub routes: ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
     #[prost(bool, tag = "3")]
     pub is_plaintext: bool,
     /// For each server; 0 = no limit.
@@ -18791,10 +15526,7 @@ pub struct PositionsResponse {
     /// For each asked stream that is an output of one of the `groups`. They were read after the groups, so each message
     /// that was committed together with a position lies before them. A stream is missing if a leader did not answer.
     #[prost(map = "string, message", tag = "4")]
-    pub output_ends: ::std::collections::HashMap<
-        ::prost::alloc::string::String,
-        CopiedStreamEnds,
-    >,
+    pub output_ends: ::std::collections::HashMap<::prost::alloc::string::String, CopiedStreamEnds>,
     /// Why some positions are missing. Empty if none is.
     #[prost(string, tag = "5")]
     pub failure: ::prost::alloc::string::String,
@@ -18824,10 +15556,7 @@ pub struct CopiedReplays {
     pub in_step: ::prost::alloc::vec::Vec<u32>,
     /// By stream of the queue. No replay in `states` has published a message beyond these.
     #[prost(map = "string, message", tag = "8")]
-    pub ends: ::std::collections::HashMap<
-        ::prost::alloc::string::String,
-        CopiedStreamEnds,
-    >,
+    pub ends: ::std::collections::HashMap<::prost::alloc::string::String, CopiedStreamEnds>,
 }
 /// Where the messages of a stream end.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -18854,10 +15583,7 @@ pub struct GroupPositions {
     pub has_members: bool,
     /// Only for a queue.
     #[prost(map = "string, string", tag = "7")]
-    pub settings: ::std::collections::HashMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
+    pub settings: ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
     #[prost(bool, tag = "8")]
     pub is_share_group: bool,
     #[prost(bool, tag = "9")]
@@ -19349,15 +16075,9 @@ impl LinkReadiness {
 }
 /// Generated client implementations.
 pub mod links_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     #[derive(Debug, Clone)]
     pub struct LinksClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -19388,22 +16108,16 @@ pub mod links_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> LinksClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> LinksClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             LinksClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -19442,141 +16156,84 @@ pub mod links_client {
         pub async fn change_link(
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeLinkRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ChangeLinkResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ChangeLinkResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Links/ChangeLink",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Links/ChangeLink");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Links", "ChangeLink"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Links", "ChangeLink"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn link_status(
             &mut self,
             request: impl tonic::IntoRequest<super::LinkStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::LinkStatusResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::LinkStatusResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Links/LinkStatus",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Links/LinkStatus");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Links", "LinkStatus"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Links", "LinkStatus"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn link_rules(
             &mut self,
             request: impl tonic::IntoRequest<super::LinkRulesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::LinkRulesResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::LinkRulesResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Links/LinkRules",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Links/LinkRules");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Links", "LinkRules"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Links", "LinkRules"));
             self.inner.unary(req, path, codec).await
         }
         /// Whether a failover would work now. It changes nothing.
         pub async fn check_links(
             &mut self,
             request: impl tonic::IntoRequest<super::CheckLinksRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckLinksResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::CheckLinksResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Links/CheckLinks",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Links/CheckLinks");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Links", "CheckLinks"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Links", "CheckLinks"));
             self.inner.unary(req, path, codec).await
         }
         /// For the servers of another cluster, in the source.
         pub async fn describe(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeSourceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SourceDescription>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::SourceDescription>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Links/Describe",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Links/Describe");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Links", "Describe"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Links", "Describe"));
             self.inner.unary(req, path, codec).await
         }
         /// One call carries all partitions of a pair of servers.
         pub async fn copy(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::CopyRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::CopyPiece>>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::CopyPiece>>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Links/Copy");
             let mut req = request.into_streaming_request();
@@ -19586,25 +16243,15 @@ pub mod links_client {
         pub async fn positions(
             &mut self,
             request: impl tonic::IntoRequest<super::PositionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PositionsResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::PositionsResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Links/Positions",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Links/Positions");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Links", "Positions"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Links", "Positions"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn demote(
@@ -19614,55 +16261,32 @@ pub mod links_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Links/Demote",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Links/Demote");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Links", "Demote"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Links", "Demote"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn return_strays(
             &mut self,
             request: impl tonic::IntoRequest<super::ReturnStraysRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ChangeLinkResponse>,
-            tonic::Status,
-        > {
+        ) -> std::result::Result<tonic::Response<super::ChangeLinkResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/liftbridge.v1.Links/ReturnStrays",
-            );
+            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Links/ReturnStrays");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("liftbridge.v1.Links", "ReturnStrays"));
+            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Links", "ReturnStrays"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod links_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
+    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with LinksServer.
     #[async_trait]
@@ -19671,44 +16295,27 @@ pub mod links_server {
         async fn change_link(
             &self,
             request: tonic::Request<super::ChangeLinkRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ChangeLinkResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ChangeLinkResponse>, tonic::Status>;
         async fn link_status(
             &self,
             request: tonic::Request<super::LinkStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::LinkStatusResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::LinkStatusResponse>, tonic::Status>;
         async fn link_rules(
             &self,
             request: tonic::Request<super::LinkRulesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::LinkRulesResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::LinkRulesResponse>, tonic::Status>;
         /// Whether a failover would work now. It changes nothing.
         async fn check_links(
             &self,
             request: tonic::Request<super::CheckLinksRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckLinksResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::CheckLinksResponse>, tonic::Status>;
         /// For the servers of another cluster, in the source.
         async fn describe(
             &self,
             request: tonic::Request<super::DescribeSourceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SourceDescription>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::SourceDescription>, tonic::Status>;
         /// Server streaming response type for the Copy method.
-        type CopyStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::CopyPiece, tonic::Status>,
-            >
+        type CopyStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::CopyPiece, tonic::Status>>
             + std::marker::Send
             + 'static;
         /// One call carries all partitions of a pair of servers.
@@ -19719,10 +16326,7 @@ pub mod links_server {
         async fn positions(
             &self,
             request: tonic::Request<super::PositionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PositionsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::PositionsResponse>, tonic::Status>;
         async fn demote(
             &self,
             request: tonic::Request<super::DemoteRequest>,
@@ -19730,10 +16334,7 @@ pub mod links_server {
         async fn return_strays(
             &self,
             request: tonic::Request<super::ReturnStraysRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ChangeLinkResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ChangeLinkResponse>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct LinksServer<T> {
@@ -19756,10 +16357,7 @@ pub mod links_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -19803,10 +16401,7 @@ pub mod links_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -19814,21 +16409,12 @@ pub mod links_server {
                 "/liftbridge.v1.Links/ChangeLink" => {
                     #[allow(non_camel_case_types)]
                     struct ChangeLinkSvc<T: Links>(pub Arc<T>);
-                    impl<T: Links> tonic::server::UnaryService<super::ChangeLinkRequest>
-                    for ChangeLinkSvc<T> {
+                    impl<T: Links> tonic::server::UnaryService<super::ChangeLinkRequest> for ChangeLinkSvc<T> {
                         type Response = super::ChangeLinkResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ChangeLinkRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ChangeLinkRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Links>::change_link(&inner, request).await
-                            };
+                            let fut = async move { <T as Links>::change_link(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -19841,14 +16427,8 @@ pub mod links_server {
                         let method = ChangeLinkSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -19857,21 +16437,12 @@ pub mod links_server {
                 "/liftbridge.v1.Links/LinkStatus" => {
                     #[allow(non_camel_case_types)]
                     struct LinkStatusSvc<T: Links>(pub Arc<T>);
-                    impl<T: Links> tonic::server::UnaryService<super::LinkStatusRequest>
-                    for LinkStatusSvc<T> {
+                    impl<T: Links> tonic::server::UnaryService<super::LinkStatusRequest> for LinkStatusSvc<T> {
                         type Response = super::LinkStatusResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::LinkStatusRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::LinkStatusRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Links>::link_status(&inner, request).await
-                            };
+                            let fut = async move { <T as Links>::link_status(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -19884,14 +16455,8 @@ pub mod links_server {
                         let method = LinkStatusSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -19900,21 +16465,12 @@ pub mod links_server {
                 "/liftbridge.v1.Links/LinkRules" => {
                     #[allow(non_camel_case_types)]
                     struct LinkRulesSvc<T: Links>(pub Arc<T>);
-                    impl<T: Links> tonic::server::UnaryService<super::LinkRulesRequest>
-                    for LinkRulesSvc<T> {
+                    impl<T: Links> tonic::server::UnaryService<super::LinkRulesRequest> for LinkRulesSvc<T> {
                         type Response = super::LinkRulesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::LinkRulesRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::LinkRulesRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Links>::link_rules(&inner, request).await
-                            };
+                            let fut = async move { <T as Links>::link_rules(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -19927,14 +16483,8 @@ pub mod links_server {
                         let method = LinkRulesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -19943,21 +16493,12 @@ pub mod links_server {
                 "/liftbridge.v1.Links/CheckLinks" => {
                     #[allow(non_camel_case_types)]
                     struct CheckLinksSvc<T: Links>(pub Arc<T>);
-                    impl<T: Links> tonic::server::UnaryService<super::CheckLinksRequest>
-                    for CheckLinksSvc<T> {
+                    impl<T: Links> tonic::server::UnaryService<super::CheckLinksRequest> for CheckLinksSvc<T> {
                         type Response = super::CheckLinksResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CheckLinksRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::CheckLinksRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Links>::check_links(&inner, request).await
-                            };
+                            let fut = async move { <T as Links>::check_links(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -19970,14 +16511,8 @@ pub mod links_server {
                         let method = CheckLinksSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -19986,23 +16521,12 @@ pub mod links_server {
                 "/liftbridge.v1.Links/Describe" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeSvc<T: Links>(pub Arc<T>);
-                    impl<
-                        T: Links,
-                    > tonic::server::UnaryService<super::DescribeSourceRequest>
-                    for DescribeSvc<T> {
+                    impl<T: Links> tonic::server::UnaryService<super::DescribeSourceRequest> for DescribeSvc<T> {
                         type Response = super::SourceDescription;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeSourceRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::DescribeSourceRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Links>::describe(&inner, request).await
-                            };
+                            let fut = async move { <T as Links>::describe(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -20015,14 +16539,8 @@ pub mod links_server {
                         let method = DescribeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -20031,22 +16549,16 @@ pub mod links_server {
                 "/liftbridge.v1.Links/Copy" => {
                     #[allow(non_camel_case_types)]
                     struct CopySvc<T: Links>(pub Arc<T>);
-                    impl<T: Links> tonic::server::StreamingService<super::CopyRequest>
-                    for CopySvc<T> {
+                    impl<T: Links> tonic::server::StreamingService<super::CopyRequest> for CopySvc<T> {
                         type Response = super::CopyPiece;
                         type ResponseStream = T::CopyStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<tonic::Streaming<super::CopyRequest>>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Links>::copy(&inner, request).await
-                            };
+                            let fut = async move { <T as Links>::copy(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -20059,14 +16571,8 @@ pub mod links_server {
                         let method = CopySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
@@ -20075,21 +16581,12 @@ pub mod links_server {
                 "/liftbridge.v1.Links/Positions" => {
                     #[allow(non_camel_case_types)]
                     struct PositionsSvc<T: Links>(pub Arc<T>);
-                    impl<T: Links> tonic::server::UnaryService<super::PositionsRequest>
-                    for PositionsSvc<T> {
+                    impl<T: Links> tonic::server::UnaryService<super::PositionsRequest> for PositionsSvc<T> {
                         type Response = super::PositionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PositionsRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::PositionsRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Links>::positions(&inner, request).await
-                            };
+                            let fut = async move { <T as Links>::positions(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -20102,14 +16599,8 @@ pub mod links_server {
                         let method = PositionsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -20118,21 +16609,12 @@ pub mod links_server {
                 "/liftbridge.v1.Links/Demote" => {
                     #[allow(non_camel_case_types)]
                     struct DemoteSvc<T: Links>(pub Arc<T>);
-                    impl<T: Links> tonic::server::UnaryService<super::DemoteRequest>
-                    for DemoteSvc<T> {
+                    impl<T: Links> tonic::server::UnaryService<super::DemoteRequest> for DemoteSvc<T> {
                         type Response = super::DemoteResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DemoteRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::DemoteRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Links>::demote(&inner, request).await
-                            };
+                            let fut = async move { <T as Links>::demote(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -20145,14 +16627,8 @@ pub mod links_server {
                         let method = DemoteSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -20161,23 +16637,12 @@ pub mod links_server {
                 "/liftbridge.v1.Links/ReturnStrays" => {
                     #[allow(non_camel_case_types)]
                     struct ReturnStraysSvc<T: Links>(pub Arc<T>);
-                    impl<
-                        T: Links,
-                    > tonic::server::UnaryService<super::ReturnStraysRequest>
-                    for ReturnStraysSvc<T> {
+                    impl<T: Links> tonic::server::UnaryService<super::ReturnStraysRequest> for ReturnStraysSvc<T> {
                         type Response = super::ChangeLinkResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReturnStraysRequest>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::ReturnStraysRequest>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Links>::return_strays(&inner, request).await
-                            };
+                            let fut = async move { <T as Links>::return_strays(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -20190,38 +16655,20 @@ pub mod links_server {
                         let method = ReturnStraysSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
+                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
+                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }

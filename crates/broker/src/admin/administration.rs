@@ -151,8 +151,10 @@ pub struct MemberRegistration {
     pub incarnation: BrokerIncarnation,
     /// The newest feature level it understands.
     pub feature_level_max: u32,
-    /// The number of unpaused partitions it keeps.
+    /// The number of unpaused partitions it keeps. For a drained server: all that it still keeps.
     pub hosted_count: u32,
+    /// The number of those partitions that a drain does not take away.
+    pub staying_count: u32,
     /// The number of those partitions that it leads.
     pub led_count: u32,
     /// Whether it must keep no partitions.

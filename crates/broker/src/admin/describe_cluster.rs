@@ -13,6 +13,7 @@ use crate::admin::administration::{
     ClusterDescription, MemberDescription, MemberRegistration, MemberState, PartitionCounts, PartitionTrouble,
     RemoveMember, TroubledPage, TroubledPartition,
 };
+use crate::admin::settling::DrainProgress;
 use crate::broker::AdminCalls;
 use crate::errors::{NotAgreed, RemoveMemberError};
 use crate::streams::LocalReplicas;
@@ -30,12 +31,15 @@ impl AdminCalls<'_> {
         sees: impl Fn(&str) -> bool,
     ) -> ClusterDescription {
         let node = self.node;
-        let (cluster_id, feature_level, members, streams) = {
-            let state = node.member.metadata.state();
-            let streams: Vec<Arc<Stream>> = state.streams().iter().cloned().collect();
-            (state.cluster_id().to_owned(), state.feature_level(), members(&state), streams)
-        };
-        let (counts, mut troubled) = node.replicas.troubled(&streams);
+        let state = node.member.metadata.state();
+        let streams: Vec<Arc<Stream>> = state.streams().iter().cloned().collect();
+        let cluster_id = state.cluster_id().to_owned();
+        let feature_level = state.feature_level();
+        let members = members(&state);
+        let further_move_count = moves_without_leaving_replica(&state);
+        drop(state);
+        let (mut counts, mut troubled) = node.replicas.troubled(&streams);
+        counts.moving += further_move_count;
         troubled.retain(|partition| sees(partition.stream.as_str()));
         // The sort is stable: partitions of equal rank stay ordered by stream and number.
         troubled.sort_by_key(|partition| partition.trouble.rank());
@@ -121,6 +125,15 @@ impl LocalReplicas {
     }
 }
 
+/// The number of moves that do not show in their partitions: queued ones, and those that only add replicas.
+fn moves_without_leaving_replica(state: &metadata::ClusterState) -> usize {
+    let partitions = state
+        .moves()
+        .iter()
+        .filter_map(|moved| state.streams().get(moved.partition.stream.as_str())?.partition(moved.partition.partition));
+    partitions.filter(|partition| partition.leaving.is_empty()).count()
+}
+
 /// All members: the registered brokers, and the servers of the raft group that have not registered.
 fn members(state: &metadata::ClusterState) -> Vec<MemberDescription> {
     // A cluster of one has no table of nodes until this software registers its broker for the first time.
@@ -132,7 +145,7 @@ fn members(state: &metadata::ClusterState) -> Vec<MemberDescription> {
             state: if broker.fenced { MemberState::Fenced } else { MemberState::Live },
             is_voter: node.map_or(is_alone, |node| node.voter),
             peer_address: node.and_then(|node| node.peer_address.clone()),
-            registration: Some(registration(broker)),
+            registration: Some(registration(state, id, broker)),
         }
     });
     let is_unregistered = |node: &&MetadataNode| state.brokers().get(&node.broker).is_none();
@@ -149,14 +162,16 @@ fn members(state: &metadata::ClusterState) -> Vec<MemberDescription> {
     members
 }
 
-fn registration(broker: &metadata::Broker) -> MemberRegistration {
+fn registration(state: &metadata::ClusterState, id: &BrokerId, broker: &metadata::Broker) -> MemberRegistration {
+    let drain = broker.drained.then(|| DrainProgress::of(state, id));
     MemberRegistration {
         host: broker.host.clone(),
         port: broker.port,
         rack: broker.rack.clone(),
         incarnation: broker.incarnation,
         feature_level_max: broker.feature_level,
-        hosted_count: broker.load.hosted,
+        hosted_count: drain.as_ref().map_or(broker.load.hosted, |drain| drain.kept_count),
+        staying_count: drain.map_or(broker.load.hosted, |drain| drain.staying_count),
         led_count: broker.load.led,
         is_drained: broker.drained,
         is_in_maintenance: broker.is_in_maintenance,

@@ -36,6 +36,7 @@ impl AdminCalls<'_> {
         replicas.host.refresh_metrics();
         replicas.show_troubles(&agreed, is_disk_full);
         replicas.show_awaited_records();
+        self.show_moves();
         describe_streams();
         replicas.show_traffic();
         show_shortages(is_disk_full, &replicas.host.shortages());

@@ -87,6 +87,11 @@ impl AdminCalls<'_> {
         match topic {
             ReportTopic::Server => {}
             ReportTopic::Settings => report.settings = settings.get().map(|shown| shown()).unwrap_or_default(),
+            ReportTopic::Sizes => report.sizes = self.led_sizes(),
+            ReportTopic::Moves => {
+                report.sizes = self.moving_sizes();
+                report.move_traffic = replicas.host.move_traffic();
+            }
             ReportTopic::Streams => {
                 self.measure_group_lags().await;
                 self.add_all_lags(&mut report);

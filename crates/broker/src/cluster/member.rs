@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use liftbridge_metadata_raft::{BrokerLife, Metadata, Part, RaftStatus};
+use liftbridge_metadata_raft::{BrokerLife, DiskSpeed, Metadata, Part, RaftStatus};
 use liftbridge_types::{BrokerId, BrokerIncarnation};
 use tokio::sync::watch;
 
@@ -12,6 +12,7 @@ use crate::cluster::agreement::Agreement;
 use crate::cluster::moved_servers::MovedServers;
 use crate::cluster::progress::Progress;
 use crate::cluster::{Lifecycle, Readiness};
+use crate::disk_watch::DiskWatch;
 use crate::peers::calls::PeerCall;
 use crate::peers::{PeerError, PeerInbox, Peers};
 
@@ -22,6 +23,7 @@ pub(crate) struct ClusterMember {
     pub(crate) metadata: Metadata,
     pub(crate) agreement: Agreement,
     pub(crate) peers: Arc<dyn Peers>,
+    pub(crate) disk: Arc<DiskWatch>,
     /// Answers the calls that this server makes to itself. Unset until it answers other servers.
     inbox: OnceLock<Arc<dyn PeerInbox>>,
     pub(crate) moved_servers: MovedServers,
@@ -60,12 +62,14 @@ impl ClusterMember {
         peers: Arc<dyn Peers>,
         raft_status: watch::Receiver<RaftStatus>,
         carried_out: Progress,
+        disk: Arc<DiskWatch>,
     ) -> Self {
         Self {
             id,
             agreement: Agreement::new(metadata.clone(), Arc::clone(&peers), raft_status.clone(), carried_out),
             metadata,
             peers,
+            disk,
             inbox: OnceLock::new(),
             moved_servers: MovedServers::default(),
             raft_status,
@@ -114,9 +118,22 @@ impl ClusterMember {
     }
 
     /// Whether this server has peers but no contact to the controller, or the cluster does not know this incarnation
-    /// of the broker yet.
+    /// of the broker yet. A server that is out of service for its disk learns nothing from the controller either.
     pub(crate) fn is_cut_off(&self) -> bool {
-        (self.cut_off.load(Ordering::Relaxed) || !self.is_registered()) && !self.raft_status.borrow().alone
+        let has_no_news = self.cut_off.load(Ordering::Relaxed) || self.disk.is_out_of_service();
+        (has_no_news || !self.is_registered()) && !self.raft_status.borrow().alone
+    }
+
+    /// Whether the metadata says that this server's disk is slow or hung.
+    pub(crate) fn is_disk_marked(&self) -> bool {
+        self.metadata.state().brokers().get(&self.id).is_some_and(|broker| broker.disk.speed != DiskSpeed::Normal)
+    }
+
+    /// Whether a handover must not wait for commits, because they wait for this server's disk. When most disks are
+    /// slow, none is marked, and only maintenance is reason enough.
+    pub(crate) fn must_hand_over_unsettled(&self) -> bool {
+        let is_in_maintenance = self.metadata.state().brokers().get(&self.id).is_some_and(|it| it.is_in_maintenance);
+        self.is_disk_marked() || is_in_maintenance && self.disk.speed() != DiskSpeed::Normal
     }
 
     /// Notes whether the controller has not answered for a whole session timeout.

@@ -6,6 +6,7 @@ use liftbridge_types::{BrokerId, Offset};
 use thiserror::Error;
 
 use super::seek::SeekError;
+use crate::errors::NotAgreed;
 use crate::errors::{LevelNotReached, MinimumAboveReplicas};
 
 /// Why a stream did not get more partitions.
@@ -205,7 +206,15 @@ pub enum MoveReplicasError {
     /// The stream would refuse every message under `ALL`.
     #[error(transparent)]
     Minimum(MinimumAboveReplicas),
-    /// The number of replicas of an internal stream cannot change before the upgrade is finished.
+    /// The cluster would stop together with the drained servers.
+    #[error(
+        "without `{id}` too few servers would be left for a majority: first add a server, or start or remove those that are down"
+    )]
+    NoMajorityLeft {
+        /// The server to drain.
+        id: BrokerId,
+    },
+    /// This is not possible before the upgrade is finished.
     #[error(transparent)]
     Level(LevelNotReached),
     /// The cluster rejected the move.
@@ -221,10 +230,20 @@ classes!(MoveReplicasError, metadata Metadata {
     Self::NoStream { .. } => NotFound.because("no-stream"),
     Self::NoServer { .. } => NotFound.because("no-server"),
     Self::NamedTwice { .. } => Invalid.because("named-twice"),
+    Self::NoMajorityLeft { .. } => WrongState.because("rejected"),
     Self::Minimum(_) => Invalid.because("minimum-above-replicas"),
     Self::Level(_) => WrongState.because("feature-level"),
     Self::Refused(_) => WrongState.because("rejected"),
 });
+
+impl From<NotAgreed> for MoveReplicasError {
+    fn from(error: NotAgreed) -> Self {
+        match error {
+            NotAgreed::Unavailable(reason) => Self::Metadata(reason),
+            NotAgreed::Rejected(rejection) => Self::Refused(rejection),
+        }
+    }
+}
 
 /// No leader was elected.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -5,6 +5,7 @@
 //! the next start.
 
 mod alter;
+mod leader_changes;
 mod orphans;
 mod reassign;
 
@@ -16,6 +17,7 @@ use liftbridge_metadata_raft::{Applied, ChangedPartitions, ClusterEvent, Deleted
 use liftbridge_partition::{Completion, Partition, spawn_blocking};
 use tokio::sync::mpsc;
 
+use self::leader_changes::LeaderChanges;
 use crate::cluster::ProgressReporter;
 use crate::directories;
 use crate::node::Node;
@@ -33,6 +35,8 @@ pub(crate) struct MetadataFollower {
     applied: mpsc::Receiver<Applied>,
     carried_out: ProgressReporter,
     changes: CommittedChanges,
+    /// Those of the entry that is being carried out.
+    leader_changes: LeaderChanges,
 }
 
 /// What the follower has to do next.
@@ -52,7 +56,7 @@ impl MetadataFollower {
         unremoved: Vec<DeletedStream>,
     ) -> Self {
         let changes = CommittedChanges::new(node.member.id.clone(), unremoved);
-        Self { node: Arc::downgrade(node), applied, carried_out, changes }
+        Self { node: Arc::downgrade(node), applied, carried_out, changes, leader_changes: LeaderChanges::default() }
     }
 
     /// Carries out events until `what` is done.
@@ -119,12 +123,19 @@ impl MetadataFollower {
     async fn carry_out_all(&mut self, node: &Arc<Node>, Applied { index, events }: Applied) {
         node.tell_of_access();
         node.tell_of_producers();
+        node.tell_of_moves();
         self.remove_again(node).await;
+        // New leaders begin with these. The others hear of them afterwards, so that a failover does not wait.
+        let has_other_impairments = node.replicas.note_impairments();
         for event in events {
             log_event(&event);
             for work in self.changes.work_for(index, event, || all_streams(node)) {
                 self.carry_out(node, work).await;
             }
+        }
+        std::mem::take(&mut self.leader_changes).log(index);
+        if has_other_impairments {
+            node.replicas.tell_leaders_of_impairments().await;
         }
         self.carried_out.report(index);
         self.changes.on_carried_out(index);
@@ -166,7 +177,7 @@ impl MetadataFollower {
                 open(node, stream).await;
             }
             Work::Alter(stream) => alter::alter(&node.replicas, &stream.name, stream.id, &stream.overrides).await,
-            Work::Reassign(reassigned) => reassign::reassign(node, reassigned).await,
+            Work::Reassign(reassigned) => reassign::reassign(node, reassigned, &mut self.leader_changes).await,
             Work::Trim(trimmed) => reassign::trim(node, trimmed).await,
             Work::ShowArchived(archived) => reassign::show_archived(node, &archived),
             Work::HideOffsets(partitions) => reassign::hide_offsets(node, &partitions),
@@ -178,7 +189,7 @@ impl MetadataFollower {
                 let note = |partition: &LocalPartition| partition.note_readonly(readonly);
                 change(node, &partitions, note, |replica| replica.set_readonly(readonly)).await;
             }
-            Work::RenewLife(id) => reassign::renew_life(node, &id),
+            Work::RenewLife(id) => reassign::renew_life(node, &id).await,
             Work::FollowGroups(changed) => node.follow_groups(changed.as_ref()),
             Work::FollowMembers => node.member.tell_peers(),
             Work::RemoveOrphans(index) => {

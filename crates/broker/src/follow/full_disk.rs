@@ -5,12 +5,13 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use liftbridge_metadata_raft::{MoveLeader, PartitionName};
-use liftbridge_partition::Partition;
+use liftbridge_metadata_raft::{DiskSpace, MoveLeader, PartitionName};
+use liftbridge_partition::{Partition, spawn_blocking};
 use tokio::task::JoinSet;
 
 use crate::broker::{Broker, LeadershipCalls};
 use crate::node::Node;
+use crate::streams::LocalReplicas;
 
 /// How often the free space is checked.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,7 +27,12 @@ pub(crate) async fn make_way_when_full(node: Weak<Node>) {
     loop {
         tokio::time::sleep(LOOK_INTERVAL).await;
         let Some(node) = node.upgrade().filter(|node| node.member.sends_heartbeats()) else { return };
-        let full_disk = node.replicas.host.full_disk().filter(|_| !node.member.raft_status.borrow().alone);
+        let replicas = Arc::clone(&node.replicas);
+        let is_alone = node.member.raft_status.borrow().alone;
+        let full_disk = match is_alone {
+            true => None,
+            false => spawn_blocking(move || measure_space(&replicas)).await.unwrap_or_default(),
+        };
         let Some(directory) = full_disk else {
             is_known = false;
             continue;
@@ -52,6 +58,18 @@ pub(crate) async fn make_way_when_full(node: Weak<Node>) {
     }
 }
 
+/// Notes the space of the disk for the heartbeats. Returns the data directory if the disk is full. A hung disk may
+/// block this call.
+fn measure_space(replicas: &LocalReplicas) -> Option<String> {
+    let full_disk = replicas.host.full_disk();
+    let figures = replicas.volume.size_bytes().filter(|size| *size > 0).zip(replicas.volume.free_bytes());
+    let mut report = replicas.member.disk.report.lock();
+    report.is_full = full_disk.is_some();
+    report.space =
+        figures.map(|(size, free)| DiskSpace { capacity_bytes: size, used_bytes: size.saturating_sub(free) });
+    full_disk
+}
+
 impl LeadershipCalls<'_> {
     /// Makes an in-sync replica the leader that has not reported a full disk, if there is one.
     async fn hand_on(self, name: PartitionName, replica: Arc<Partition>) {
@@ -59,7 +77,7 @@ impl LeadershipCalls<'_> {
         let agreed = self.broker.agreed(name.stream.as_str()).filter(|stream| stream.id == name.stream_id);
         let Some(partition) = agreed.as_ref().and_then(|stream| stream.partition(name.partition)) else { return };
         if let Some(to) = said.successor.filter(|to| partition.isr.contains(to)) {
-            self.give_back(MoveLeader { partition: name, epoch: partition.epoch, to, leaves: true }).await;
+            self.give_back(vec![MoveLeader { partition: name, epoch: partition.epoch, to, leaves: true }]).await;
         }
     }
 }

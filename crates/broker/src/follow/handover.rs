@@ -2,13 +2,15 @@
 //! queue. Then all accepted messages are committed. Only then another broker becomes the leader, and the queue is
 //! forwarded to it.
 
+use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use liftbridge_metadata_raft::{Command, LogIndex, MoveLeader, Part};
-use tokio::task::JoinSet;
-use tokio::time::timeout;
+use futures_util::future::join_all;
+use liftbridge_metadata_raft::{Command, LogIndex, MoveLeader, Part, ProposeError};
+use tokio::time::{Instant, timeout};
 
+use super::entries;
 use crate::broker::{Broker, LeadershipCalls};
 use crate::node::Node;
 use crate::streams::{LocalPartition, QUEUES};
@@ -17,6 +19,9 @@ use crate::streams::{LocalPartition, QUEUES};
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 /// How long it may take to commit the accepted messages before that.
 const SETTLING_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same time in waves, for a batch. After each wave the partitions move that are ready, so that their publishers
+/// do not wait for one that is stuck.
+const WAVES: [Duration; 3] = [Duration::from_millis(100), Duration::from_millis(400), Duration::from_millis(1500)];
 /// How often to check whether they are committed, and how many checks in a row must succeed. The message that was
 /// accepted last may not have reached the log at the first check.
 const SETTLING_LOOK: Duration = Duration::from_millis(4);
@@ -25,14 +30,14 @@ const SETTLED_LOOKS: usize = 3;
 const GIVING_BACK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Partitions whose new messages wait in a queue. When this is dropped, the queue goes to the leader of that moment.
-pub(super) struct QueuedPartitions {
+struct QueuedPartitions {
     broker: Broker,
     partitions: Vec<Arc<LocalPartition>>,
 }
 
 impl QueuedPartitions {
     /// Holds the partitions, and saves the locks of the jobs that run on their messages.
-    pub(super) async fn new(broker: &Broker, partitions: Vec<Arc<LocalPartition>>) -> Self {
+    async fn new(broker: &Broker, partitions: Vec<Arc<LocalPartition>>) -> Self {
         // Those locks are written to `__queues`, so its partitions are held last.
         let is_store = |partition: &Arc<LocalPartition>| partition.route().stream.as_str() == QUEUES.name;
         let (stores, others): (Vec<_>, Vec<_>) = partitions.into_iter().partition(is_store);
@@ -48,24 +53,34 @@ impl QueuedPartitions {
         self.partitions.extend(partitions);
     }
 
-    /// Waits until all accepted messages are committed. Returns whether they are.
-    pub(super) async fn settle(&self) -> bool {
-        let settled = async {
-            let mut looks = tokio::time::interval(SETTLING_LOOK);
-            let mut waiting: Vec<_> = self.partitions.iter().map(|partition| (partition, 0)).collect();
-            while !waiting.is_empty() {
-                looks.tick().await;
-                waiting.retain_mut(|(partition, settled_looks)| {
-                    *settled_looks = if partition.is_settled() { *settled_looks + 1 } else { 0 };
-                    *settled_looks < SETTLED_LOOKS
-                });
+    /// Waits until all accepted messages are committed, for `time_max` at most. Returns for each partition whether
+    /// they are.
+    async fn settle(&self, time_max: Duration) -> Vec<bool> {
+        let end = Instant::now() + time_max;
+        let mut settled_looks = vec![0; self.partitions.len()];
+        for look in 1.. {
+            for (partition, count) in self.partitions.iter().zip(&mut settled_looks) {
+                if *count < SETTLED_LOOKS {
+                    *count = if partition.is_settled() { *count + 1 } else { 0 };
+                }
             }
-        };
-        timeout(SETTLING_TIMEOUT, settled).await.is_ok()
+            let is_late = look >= SETTLED_LOOKS && Instant::now() >= end;
+            if is_late || settled_looks.iter().all(|count| *count == SETTLED_LOOKS) {
+                break;
+            }
+            tokio::time::sleep(SETTLING_LOOK).await;
+        }
+        settled_looks.into_iter().map(|count| count == SETTLED_LOOKS).collect()
+    }
+
+    /// Takes out the partitions for which `chosen` has `true`. They stay held.
+    fn split_off(&mut self, mut chosen: impl Iterator<Item = bool>) -> Self {
+        let partitions = self.partitions.extract_if(.., |_| chosen.next() == Some(true)).collect();
+        Self { broker: self.broker.clone(), partitions }
     }
 
     /// Call this before asking the cluster for another leader.
-    pub(super) fn give_away(&self) {
+    fn give_away(&self) {
         self.partitions.iter().for_each(|partition| partition.forwarding().give_away());
     }
 }
@@ -100,7 +115,7 @@ impl LeadershipCalls<'_> {
         self.broker.queues().hand_over_all().await;
         let held = QueuedPartitions::new(self.broker, led).await;
         // Publishes that are not committed by then end with an error that says so.
-        held.settle().await;
+        held.settle(SETTLING_TIMEOUT).await;
         held.give_away();
         let handed_over = timeout(TIMEOUT, async {
             let life = node.member.broker_life();
@@ -117,31 +132,58 @@ impl LeadershipCalls<'_> {
         }
     }
 
-    /// Makes another broker the leader of a partition. This does not retry: callers look regularly for leaderships to
+    /// Makes other brokers the leaders of partitions. This does not retry: callers look regularly for leaderships to
     /// move.
-    pub(crate) async fn give_back(self, command: MoveLeader) {
-        let MoveLeader { partition: name, to, .. } = &command;
-        let Some(partition) = self.partition_of(&command) else { return };
-        let held = QueuedPartitions::new(self.broker, vec![partition]).await;
-        if !held.settle().await {
-            tracing::debug!(stream = %name.stream, partition = %name.partition, %to,
-                "a leadership is given back later: not everything is committed");
-            return;
-        }
-        held.give_away();
-        let moved = timeout(TIMEOUT, self.node.member.agreement.reach(Command::MoveLeader(command.clone()))).await;
-        if !matches!(moved, Ok(Ok(()))) {
-            tracing::debug!(stream = %name.stream, partition = %name.partition, %to, ?moved,
-                "a leadership was not given back");
+    pub(crate) async fn give_back(self, moves: Vec<MoveLeader>) {
+        match self.move_leaders(moves).await {
+            Ok(stuck) if stuck.is_empty() => {}
+            Ok(stuck) => tracing::debug!(count = stuck.len(), "leaderships move later: not everything is committed"),
+            Err(error) => tracing::debug!(%error, "leaderships were not given back"),
         }
     }
 
-    pub(super) fn partition_of(self, MoveLeader { partition: name, .. }: &MoveLeader) -> Option<Arc<LocalPartition>> {
+    /// Moves leaderships with few entries of the metadata log. Returns the moves that were not proposed, because their
+    /// partitions did not commit in time. A late answer of the controller is no error.
+    pub(super) async fn move_leaders(self, moves: Vec<MoveLeader>) -> Result<Vec<MoveLeader>, ProposeError> {
+        let key = |partition: &Arc<LocalPartition>| Arc::as_ptr(partition).addr();
+        let mut partitions = Vec::new();
+        let mut waiting = HashMap::new();
+        let mut stuck = Vec::new();
+        for one in moves {
+            if let Some(partition) = self.partition_of(&one) {
+                waiting.insert(key(&partition), one);
+                partitions.push(partition);
+            } else {
+                stuck.push(one);
+            }
+        }
+        let mut moves_of = |held: &QueuedPartitions| {
+            Vec::from_iter(held.partitions.iter().filter_map(|partition| waiting.remove(&key(partition))))
+        };
+        let member = &self.node.member;
+        let level = member.metadata.state().feature_level();
+        let mut held = QueuedPartitions::new(self.broker, partitions).await;
+        for (number, wave) in (1..).zip(WAVES) {
+            let settled = held.settle(wave).await;
+            // With a slow disk, a later attempt would fare no better. Publishes that are not committed end
+            // with an error that says so.
+            let moves_anyway = number == WAVES.len() && member.must_hand_over_unsettled();
+            let ready = held.split_off(settled.into_iter().map(|is_settled| is_settled || moves_anyway));
+            ready.give_away();
+            let commands = entries::of_moves(moves_of(&ready), level);
+            let reached = join_all(commands.into_iter().map(|command| member.agreement.reach(command)));
+            timeout(TIMEOUT, reached).await.unwrap_or_default().into_iter().collect::<Result<(), _>>()?;
+        }
+        stuck.extend(moves_of(&held));
+        Ok(stuck)
+    }
+
+    fn partition_of(self, MoveLeader { partition: name, .. }: &MoveLeader) -> Option<Arc<LocalPartition>> {
         self.node.replicas.streams.get_with_id(&name.stream, name.stream_id)?.partition(name.partition).cloned()
     }
 }
 
-/// Gives leaderships back to the preferred replicas, a few at a time, until the node is gone.
+/// Gives leaderships back to the preferred replicas, one batch a second, until the node is gone.
 pub(crate) async fn give_back_leaderships(node: Weak<Node>) {
     let Some(progress) = node.upgrade().map(|node| node.member.agreement.progress().clone()) else { return };
     let mut seen = LogIndex::default();
@@ -154,9 +196,6 @@ pub(crate) async fn give_back_leaderships(node: Weak<Node>) {
             seen = carried_out;
             continue;
         }
-        let broker = Broker::of(node);
-        let give_back = |broker: Broker, command| async move { broker.leaderships().give_back(command).await };
-        let giving_back: JoinSet<()> = moves.into_iter().map(|command| give_back(broker.clone(), command)).collect();
-        giving_back.join_all().await;
+        Broker::of(node).leaderships().give_back(moves).await;
     }
 }

@@ -5,14 +5,20 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use liftbridge_metadata_raft::{Heartbeat, HeartbeatAnswer, Part, RaftStatus};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use liftbridge_metadata_raft::{BALANCING_LEVEL, DiskSpeed, Heartbeat, HeartbeatAnswer, Part, RaftStatus};
+use liftbridge_types::BrokerId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::cluster::answered;
-use crate::cluster::{Question, ask_whether_removed};
+use crate::cluster::{ClusterMember, Question, ask_whether_removed};
 use crate::rules::{REMOVED, Session, SessionChange};
 use crate::streams::LocalReplicas;
+
+/// How long a server with a troubled disk waits for the controller that it knows, before it asks all servers.
+const SEARCH_DELAY: Duration = Duration::from_millis(50);
 
 /// Sends heartbeats until the node is gone, expelled or stops.
 pub(crate) async fn send_heartbeats(replicas: Weak<LocalReplicas>, session_timeout: Duration, question: Question) {
@@ -22,7 +28,10 @@ pub(crate) async fn send_heartbeats(replicas: Weak<LocalReplicas>, session_timeo
     loop {
         if raft_status.borrow().alone {
             // No other server can lead anything.
-            replicas.upgrade().inspect(|replicas| replicas.renew_lease(None));
+            if let Some(replicas) = replicas.upgrade() {
+                replicas.renew_lease(None);
+                replicas.member.disk.set_out_of_service(false);
+            }
             if !wait_for_more(&mut raft_status).await {
                 return;
             }
@@ -42,7 +51,7 @@ pub(crate) async fn send_heartbeats(replicas: Weak<LocalReplicas>, session_timeo
         running.set_lease_end(Some(began + session.lease_end()));
         // Check this before asking again, because the answer may take a while.
         session.lapse(sent).inspect(|why| running.lapse(why));
-        let answer = tokio::time::timeout_at(began + answer_by, ask(&running, &now)).await.ok();
+        let answer = tokio::time::timeout_at(began + answer_by, ask(&running.member, &now)).await.ok();
         let answered = began.elapsed();
         let change = session.end_heartbeat(answer, answered);
         running.member.note_cut_off(session.is_cut_off(answered));
@@ -56,6 +65,8 @@ pub(crate) async fn send_heartbeats(replicas: Weak<LocalReplicas>, session_timeo
             SessionChange::Expelled(why) => return running.member.expel(why.to_owned()),
             SessionChange::Unchanged => {}
         }
+        let disk = &running.member.disk;
+        disk.set_out_of_service(disk.speed() == DiskSpeed::Hung && running.host.is_session_lapsed());
         drop(running);
         let next = session.next_heartbeat().unwrap_or(sent);
         let has_failed = || replicas.upgrade().is_some_and(|replicas| replicas.member.metadata.failure().is_some());
@@ -74,14 +85,51 @@ async fn wait_for_more(raft_status: &mut watch::Receiver<RaftStatus>) -> bool {
 }
 
 /// Sends a heartbeat to the controller, and waits for the answer.
-async fn ask(replicas: &Arc<LocalReplicas>, raft_status: &RaftStatus) -> HeartbeatAnswer {
-    let life = replicas.member.broker_life();
-    let heartbeat = Heartbeat { life, applied: replicas.member.agreement.carried_out() };
-    if raft_status.part == Part::Controller {
-        return answered(|reply| replicas.member.metadata.heartbeat(heartbeat, reply)).await;
+async fn ask(member: &ClusterMember, raft_status: &RaftStatus) -> HeartbeatAnswer {
+    let disk = *member.disk.report.lock();
+    if disk.speed == DiskSpeed::Hung && member.metadata.state().feature_level() < BALANCING_LEVEL {
+        // Such a cluster marks no disks, but it fences a silent server.
+        return HeartbeatAnswer::NotController;
     }
-    let Some(controller) = &raft_status.controller else { return HeartbeatAnswer::NotController };
-    replicas.member.peers.ask(&controller.broker, heartbeat).await.unwrap_or_else(|error| {
+    let heartbeat = Heartbeat { life: member.broker_life(), applied: member.agreement.carried_out(), disk: Some(disk) };
+    let controller = match raft_status.part {
+        Part::Controller => Some(&member.id),
+        Part::Member | Part::Removed => {
+            raft_status.controller.as_ref().map(|it| &it.broker).filter(|id| **id != member.id)
+        }
+    };
+    match controller {
+        _ if disk.speed != DiskSpeed::Normal => search_controller(member, controller, &heartbeat).await,
+        Some(controller) => ask_server(member, controller, heartbeat).await,
+        None => HeartbeatAnswer::NotController,
+    }
+}
+
+/// Sends a heartbeat to the `known` controller, and soon afterwards to all other servers. Raft waits for the disk, so a
+/// server with a slow or hung disk learns of a new controller late or never.
+async fn search_controller(member: &ClusterMember, known: Option<&BrokerId>, heartbeat: &Heartbeat) -> HeartbeatAnswer {
+    // A server asks itself only as the known controller, because only then its session uses the shorter lease.
+    let is_asked = |id: &&BrokerId| **id != member.id || Some(*id) == known;
+    let servers = Vec::from_iter(member.metadata.state().brokers().iter().map(|(id, _)| id).filter(is_asked).cloned());
+    let mut answers = FuturesUnordered::from_iter(servers.into_iter().map(|server| async move {
+        if Some(&server) != known {
+            tokio::time::sleep(SEARCH_DELAY).await;
+        }
+        ask_server(member, &server, heartbeat.clone()).await
+    }));
+    while let Some(answer) = answers.next().await {
+        if answer != HeartbeatAnswer::NotController {
+            return answer;
+        }
+    }
+    HeartbeatAnswer::NotController
+}
+
+async fn ask_server(member: &ClusterMember, server: &BrokerId, heartbeat: Heartbeat) -> HeartbeatAnswer {
+    if *server == member.id {
+        return answered(|reply| member.metadata.heartbeat(heartbeat, reply)).await;
+    }
+    member.peers.ask(server, heartbeat).await.unwrap_or_else(|error| {
         tracing::debug!(%error, "no answer to a heartbeat");
         HeartbeatAnswer::NotController
     })

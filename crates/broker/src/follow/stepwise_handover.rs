@@ -6,10 +6,10 @@ use std::time::Duration;
 use liftbridge_metadata_raft::{Command, MoveLeader, OPERATIONS_LEVEL, ProposeError};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::handover::{QueuedPartitions, TIMEOUT};
+use super::handover::TIMEOUT;
 use crate::broker::LeadershipCalls;
 
-/// The most moves in one entry of the metadata log. Each takes up to 600 bytes.
+/// The most moves in one step.
 const BATCH_MAX: usize = 1000;
 /// How many partitions without another in-sync replica the log names.
 const NAMED_MAX: usize = 20;
@@ -83,18 +83,8 @@ impl LeadershipCalls<'_> {
                 logged_batch = batch;
             }
             moves.truncate(batch);
-            let partitions = moves.iter().filter_map(|one| self.partition_of(one)).collect();
-            let held = QueuedPartitions::new(self.broker, partitions).await;
-            if !held.settle().await {
-                // These wait for the last move, or they would delay every step.
-                let is_stuck = |one: &mut _| !self.partition_of(one).is_some_and(|partition| partition.is_settled());
-                stuck.extend(moves.extract_if(.., is_stuck).map(|one| id_of(&one)));
-            }
-            if !moves.is_empty() {
-                held.give_away();
-                reach(Command::MoveLeaders(moves)).await?;
-            }
-            drop(held);
+            // Stuck partitions wait for the last move, or they would delay every step.
+            stuck.extend(self.move_leaders(moves).await?.iter().map(id_of));
             step_time = began.elapsed();
             if left > batch {
                 sleep(pace.delay).await;

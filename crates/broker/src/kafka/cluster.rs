@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use liftbridge_auth::Authorized;
-use liftbridge_metadata_raft::{AdvertiseKafka, BrokerLife, Command, KAFKA_LEVEL, Stream};
+use liftbridge_metadata_raft::{AdvertiseKafka, Balancing, BrokerLife, Command, KAFKA_LEVEL, Move, Stream};
 use liftbridge_partition::MetadataUnavailable;
-use liftbridge_types::{BrokerId, HostPort, StreamId, StreamSettings, Timestamp};
+use liftbridge_types::{BrokerId, HostPort, PartitionId, StreamId, StreamSettings, Timestamp};
 use thiserror::Error;
 
 use crate::broker::KafkaCalls;
@@ -94,6 +94,16 @@ impl KafkaCalls<'_> {
     /// All streams, by name.
     pub fn streams(self, _request: &Authorized<()>) -> Vec<Arc<Stream>> {
         self.node.member.metadata.streams().1
+    }
+
+    /// The queued or running move of a partition. The caller decides what its client may learn of it.
+    pub fn move_of(self, stream: StreamId, partition: PartitionId) -> Option<Move> {
+        self.node.member.metadata.state().moves().get(stream, partition).cloned()
+    }
+
+    /// The limits of moves.
+    pub fn balancing(self) -> Balancing {
+        self.node.member.metadata.state().balancing()
     }
 
     /// The settings of streams that have none of their own.

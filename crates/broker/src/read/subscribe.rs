@@ -1,5 +1,7 @@
 //! Begins a subscription: finds the partition, resumes it if needed, and checks a consumer group's member.
 
+use std::sync::Arc;
+
 use liftbridge_auth::{Authorized, Owner};
 use liftbridge_partition::{MetadataUnavailable, StartPosition, SubscribeError};
 use liftbridge_types::PartitionId;
@@ -28,6 +30,10 @@ impl ReadCalls<'_> {
         if !self.node.member.lifecycle.is_running() {
             return Err(SubscribeError::ShuttingDown);
         }
+        let disk = Arc::clone(&self.node.member.disk);
+        if disk.is_out_of_service() {
+            return Err(SubscribeError::NotLeader);
+        }
         self.node.replicas.hear_of_stream(&stream).await;
         let unknown = if self.node.member.has_opened() { SubscribeError::NotFound } else { SubscribeError::NotLeader };
         let stream = self.node.replicas.streams.get(&stream).ok_or(unknown)?;
@@ -55,7 +61,7 @@ impl ReadCalls<'_> {
             self.broker.streams().resume(&stream, id).await.map_err(resume_refused)?;
         }
         let Some(reader) = group else {
-            return Ok(Subscription::new(replica.subscribe_for(owner, start, stop, reverse, isolation).await?));
+            return Ok(Subscription::new(replica.subscribe_for(owner, start, stop, reverse, isolation).await?, disk));
         };
         let (start, moved_to) = match reverse {
             true => (start, None),
@@ -75,7 +81,7 @@ impl ReadCalls<'_> {
         // Another broker may lead the partition by now, and another member may have subscribed there. If the
         // leadership moves after this check, the reader loses its place.
         partition.leading_replica().ok_or(SubscribeError::NotLeader)?;
-        Ok(Subscription::for_group(subscription, GroupReading { place, moved_to, pauses_itself }))
+        Ok(Subscription::for_group(subscription, disk, GroupReading { place, moved_to, pauses_itself }))
     }
 }
 

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use liftbridge_partition::{BatchDelivery, Delivery, PartitionRoute, SubscriptionEnd};
 use liftbridge_types::Offset;
 
+use crate::disk_watch::DiskWatch;
 use crate::group_state::{ReaderPermit, lost};
 
 /// A running subscription. Drop it to end it.
 #[derive(Debug)]
 pub struct Subscription {
     reader: liftbridge_partition::Subscription,
+    disk: Arc<DiskWatch>,
     /// Set if it reads for a consumer group.
     group: Option<GroupReading>,
 }
@@ -27,16 +29,20 @@ pub(crate) struct GroupReading {
 }
 
 impl Subscription {
-    pub(crate) fn new(reader: liftbridge_partition::Subscription) -> Self {
-        Self { reader, group: None }
+    pub(crate) fn new(reader: liftbridge_partition::Subscription, disk: Arc<DiskWatch>) -> Self {
+        Self { reader, disk, group: None }
     }
 
-    pub(crate) fn for_group(reader: liftbridge_partition::Subscription, group: GroupReading) -> Self {
+    pub(crate) fn for_group(
+        reader: liftbridge_partition::Subscription,
+        disk: Arc<DiskWatch>,
+        group: GroupReading,
+    ) -> Self {
         reader.partition().published_state().count_group_reader(true);
         if let Some(next) = reader.next_offset() {
             group.place.begin_at(next);
         }
-        Self { reader, group: Some(group) }
+        Self { reader, disk, group: Some(group) }
     }
 
     /// The reader of the partition. Not for a consumer group, whose place would not hear what was read.
@@ -60,7 +66,11 @@ impl Subscription {
     /// # Errors
     /// As [`Subscription::next`].
     pub async fn next_batches(&mut self) -> Result<BatchDelivery, SubscriptionEnd> {
-        self.reader.next_batches().await
+        tokio::select! {
+            biased;
+            next = self.reader.next_batches() => next,
+            () = self.disk.until_out_of_service() => Err(self.send_away()),
+        }
     }
 
     /// The next records. Waits until there are some. Cancel safe.
@@ -68,15 +78,22 @@ impl Subscription {
     /// # Errors
     /// The reason why the subscription has ended. Nothing follows after that.
     pub async fn next(&mut self) -> Result<Delivery, SubscriptionEnd> {
-        let Some(group) = &self.group else { return self.reader.next().await };
+        let place_lost = async {
+            match &self.group {
+                Some(group) => lost(group.place.watch()).await,
+                None => std::future::pending().await,
+            }
+        };
         let next = tokio::select! {
             biased;
-            end = lost(group.place.watch()) => {
+            end = place_lost => {
                 self.reader.end(end.clone());
                 Err(end)
             }
             next = self.reader.next() => next,
+            () = self.disk.until_out_of_service() => Err(self.send_away()),
         };
+        let Some(group) = &self.group else { return next };
         match next {
             Ok(delivery) => {
                 if let Some(last) = delivery.last() {
@@ -88,6 +105,12 @@ impl Subscription {
             Err(SubscriptionEnd::Paused) if group.pauses_itself => Err(SubscriptionEnd::PausedItself),
             Err(end) => Err(end),
         }
+    }
+
+    /// Ends the subscription so that its client looks for the new leader. No more records arrive on a hung disk.
+    fn send_away(&mut self) -> SubscriptionEnd {
+        self.reader.end(SubscriptionEnd::LeadershipMoved);
+        SubscriptionEnd::LeadershipMoved
     }
 }
 

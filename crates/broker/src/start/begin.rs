@@ -41,10 +41,11 @@ use crate::cluster::{ClusterMember, Progress, Question, Readiness};
 use crate::config::BrokerConfig;
 use crate::coordinators::Coordinators;
 use crate::directories;
+use crate::disk_watch::DiskWatch;
 use crate::errors::StartError;
 use crate::follow::{
-    MetadataFollower, carry_out_requests, complete_paused, give_back_leaderships, make_way_when_full, scrub_in_rounds,
-    send_heartbeats,
+    MetadataFollower, carry_out_requests, check_disk_speed, complete_paused, give_back_leaderships, make_way_when_full,
+    scrub_in_rounds, send_heartbeats,
 };
 use crate::group_state::MemberSessions;
 use crate::histories::Histories;
@@ -122,12 +123,13 @@ pub(crate) async fn begin_node(
     clock: Arc<dyn Clock>,
     observe: impl Fn(&Applied) + Send + 'static,
 ) -> Result<(Arc<Node>, Start), StartError> {
+    let disk = Arc::<DiskWatch>::default();
+    let config = BrokerConfig { volume: disk.watch(config.volume), ..config };
     let identity = on_a_thread(&config, identify).await?;
     let membership = match maybe_join(&config, &identity).await {
         Err(error @ StartError::Refused { .. }) => {
-            let refused = identity.clone();
             let take_back = move |config: &BrokerConfig| {
-                refused.take_back(&*config.volume);
+                identity.take_back(&*config.volume);
                 Ok(())
             };
             on_a_thread(&config, take_back).await?;
@@ -147,7 +149,7 @@ pub(crate) async fn begin_node(
     let Opened { metadata, recovery, journal, unremoved, missing } = opened;
     let (carried_out, progress) = Progress::starting_at(recovery.index);
     let peers = Arc::clone(&config.cluster.peers);
-    let member = Arc::new(ClusterMember::new(identity.id.clone(), metadata, peers, raft_status, progress));
+    let member = Arc::new(ClusterMember::new(identity.id.clone(), metadata, peers, raft_status, progress, disk));
     let files = SharedFiles { known_logs: Arc::clone(&identity.known_logs), journal };
     let replicas = LocalReplicas::start(Arc::clone(&member), &config, files, clock);
     let shared_tables = Arc::default();
@@ -161,6 +163,7 @@ pub(crate) async fn begin_node(
         external: OnceLock::new(),
         links: OnceLock::new(),
         coordinators: Coordinators::new(&config, &shared_tables),
+        balancing: crate::balancing_state::BalancingState::new(&config.cluster),
         group_timeouts: config.group_timeouts,
         member_sessions: MemberSessions::new(identity.id.clone(), config.group_timeouts.consumer),
         memberships: Default::default(),
@@ -204,6 +207,7 @@ impl Start {
         tell_of_held_level(&node.member, &config.cluster);
         allow_journal_when_safe(&node.replicas);
         node.tell_of_producers();
+        node.tell_of_moves();
         let opened_at = open_streams(&node, config.log_workers).await?;
         follower.begin_after(&node, opened_at).await;
         node.tell_of_producers();
@@ -220,8 +224,10 @@ impl Start {
         tokio::spawn(crate::schemas::follow_schemas(Arc::downgrade(&node)));
         tokio::spawn(crate::own_streams::reclaim_internal_streams(Arc::downgrade(&node)));
         tokio::spawn(give_back_leaderships(Arc::downgrade(&node)));
+        tokio::spawn(crate::balancing::keep_balanced(Arc::downgrade(&node)));
         tokio::spawn(complete_paused(Arc::downgrade(&node.replicas)));
         tokio::spawn(make_way_when_full(Arc::downgrade(&node)));
+        tokio::spawn(check_disk_speed(Arc::downgrade(&node), config.cluster.disk_timeout));
         if let Some(scrub) = config.scrub {
             tokio::spawn(scrub_in_rounds(Arc::downgrade(&node.replicas), scrub));
         }
@@ -232,7 +238,7 @@ impl Start {
         if identity.presence == Presence::Nothing {
             wait_for_founders(&node, &config.cluster.founders).await;
         }
-        be_heard_of(&node, config.cluster.voters_max, config.cluster.session_timeout()).await;
+        be_heard_of(&node, config.cluster.session_timeout()).await;
         keep_own_streams(&node, &config).await;
         crate::archive::begin(&node);
         node.member.readiness.send_replace(Readiness::Started);
@@ -301,7 +307,7 @@ fn open_metadata(
         new_feature_level: config.cluster.feature_level_offered(CLUSTER_LEVEL),
         may_found: !identity.had_streams,
         session_timeout: config.cluster.session_timeout(),
-        voters_max: config.cluster.voters_max.unwrap_or(0),
+        voters: config.cluster.voter_settings(),
         unclean_elections: config.cluster.unclean_elections,
         seed: rand::random(),
         at_rest: EncryptionAtRest { keys: config.keys.clone(), encrypts: config.stream_defaults.encryption },
@@ -370,9 +376,9 @@ fn meet_peers(node: &Arc<Node>, question: Question, membership: Option<Membershi
 /// Waits until the controller hears from this broker, and until its server votes, if it is to vote. Waits for
 /// `timeout` at most, because the controller may be gone at the moment. So once a server has started, the cluster
 /// can usually lose another one.
-async fn be_heard_of(node: &Node, voters_max: Option<usize>, timeout: Duration) {
+async fn be_heard_of(node: &Node, timeout: Duration) {
     let is_fenced = || node.member.metadata.state().brokers().get(&node.member.id).is_some_and(|broker| broker.fenced);
-    let is_unheard = || (is_fenced() || is_to_vote(node, voters_max)) && !node.member.raft_status.borrow().alone;
+    let is_unheard = || (is_fenced() || is_to_vote(node)) && !node.member.raft_status.borrow().alone;
     wait_while(node, is_unheard, timeout).await;
 }
 
@@ -422,11 +428,10 @@ async fn keep_own_streams(node: &Arc<Node>, config: &BrokerConfig) {
 }
 
 /// Whether this server has no vote yet and is going to get one.
-fn is_to_vote(node: &Node, voters_max: Option<usize>) -> bool {
+fn is_to_vote(node: &Node) -> bool {
     let state = node.member.metadata.state();
-    let voter_count = state.nodes().iter().filter(|(_, node)| node.voter).count();
     let has_no_vote = state.nodes().of_broker(&node.member.id).is_some_and(|(_, node)| !node.voter);
-    has_no_vote && voters_max.is_none_or(|most| voter_count < most)
+    has_no_vote && state.future_voters(node.balancing.voters).contains(&node.member.id)
 }
 
 /// Opens the partitions on this server, several streams at a time. Returns the index of the state they were opened

@@ -1,8 +1,8 @@
-//! What readiness checks are told while a node starts.
+//! What readiness checks are told while a node starts, and about its disk.
 
 use std::time::Duration;
 
-use liftbridge_metadata_raft::RaftStatus;
+use liftbridge_metadata_raft::{DiskSpeed, RaftStatus};
 
 use crate::broker::Broker;
 use crate::cluster::Readiness;
@@ -34,6 +34,31 @@ impl Broker {
             Readiness::Opened => Err("the cluster has not heard of this server yet".to_owned()),
             Readiness::Started => Ok(()),
         }
+    }
+
+    /// Whether the disk is fit for new clients. A slow disk is fit if most others are slow too, or a load balancer
+    /// would have no server left.
+    ///
+    /// # Errors
+    /// Returns what is wrong with the disk.
+    pub fn check_disk(&self) -> Result<(), &'static str> {
+        let member = &self.node.member;
+        match member.disk.speed() {
+            DiskSpeed::Hung => Err("the disk of the data directory hangs"),
+            DiskSpeed::Slow if member.is_disk_marked() => Err("the disk of the data directory is slow"),
+            DiskSpeed::Slow | DiskSpeed::Normal => Ok(()),
+        }
+    }
+
+    /// Returns as soon as clients have to use other servers, because the disk hangs and the lease is over.
+    pub async fn until_out_of_service(&self) {
+        self.node.member.disk.until_out_of_service().await;
+    }
+
+    /// Like [`Self::until_out_of_service`], but an outage that has begun already does not count.
+    pub async fn until_next_out_of_service(&self) {
+        self.node.member.disk.until_in_service().await;
+        self.until_out_of_service().await;
     }
 
     /// The number of this server's replicas that have a leader to catch up with, and are not in sync yet.

@@ -1,9 +1,11 @@
-//! Passes messages, and changes of links and of the lease, on to the partitions that they concern.
+//! Passes messages, and changes of links, impairments and the lease, on to the partitions that they concern.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use liftbridge_metadata_raft::DiskSpeed;
 use liftbridge_partition::{LeaseChange, Partition, PartitionMessage, PeerEvent};
+use liftbridge_replication::Impairment;
 use liftbridge_types::BrokerId;
 use tokio::time::Instant;
 
@@ -73,6 +75,33 @@ impl LocalReplicas {
                 self.opened.notify_waiters();
             }
         });
+    }
+
+    /// Notes which brokers the metadata shows as impaired now. Returns whether that is news.
+    pub(crate) fn note_impairments(&self) -> bool {
+        let state = self.member.metadata.state();
+        let impaired = state.brokers().iter().filter_map(|(id, broker)| {
+            let impairment = match broker.disk.speed {
+                _ if broker.fenced => Impairment::Fenced,
+                DiskSpeed::Hung => Impairment::HungDisk,
+                DiskSpeed::Slow => Impairment::SlowDisk,
+                DiskSpeed::Normal => return None,
+            };
+            Some((id.clone(), impairment))
+        });
+        self.host.set_impairments(Arc::new(impaired.collect()))
+    }
+
+    /// Has the partitions led here look at the noted impairments.
+    pub(crate) async fn tell_leaders_of_impairments(&self) {
+        for stream in self.streams.all() {
+            for partition in &stream.partitions {
+                if let Some(replica) = partition.leading_replica().filter(|replica| replica.is_replicated()) {
+                    replica.hear(PeerEvent::Session);
+                }
+                tokio::task::consume_budget().await;
+            }
+        }
     }
 
     fn tell_all(&self, event: impl Fn() -> PeerEvent) {

@@ -134,7 +134,7 @@ pub struct Member {
     pub incarnation: u64,
     /// The newest feature level it understands.
     pub feature_level_max: u32,
-    /// How many partitions it keeps that are not paused.
+    /// How many partitions it keeps that are not paused. For a drained server: all that it still keeps.
     pub partitions_hosted: u32,
     /// How many of them it leads.
     pub partitions_led: u32,

@@ -68,7 +68,7 @@ fn member(member: wire::ClusterMember) -> Member {
         rack: named(member.rack),
         incarnation: member.incarnation,
         feature_level_max: member.feature_level_max,
-        partitions_hosted: member.partitions_hosted,
+        partitions_hosted: member.partitions_kept.unwrap_or(member.partitions_hosted),
         partitions_led: member.partitions_led,
         drained: member.drained,
     }

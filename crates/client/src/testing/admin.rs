@@ -140,12 +140,14 @@ impl Admin for MockBroker {
         let asked = request.into_inner();
         self.script().admin.moved.push(asked);
         let moved = wire::ReplicaMove {
+            reason: String::new(),
+            bytes: None,
             stream: "foo".to_owned(),
             partition: 1,
             from: vec!["a".to_owned()],
             to: vec!["b".to_owned()],
         };
-        self.refuse_or(|_| wire::MoveReplicasResponse { moves: vec![moved] })
+        self.refuse_or(|_| wire::MoveReplicasResponse { moves: vec![moved], unlisted: 0 })
     }
 
     async fn elect_leader(

@@ -41,6 +41,7 @@ pub(super) async fn overview(call: &Call<'_>) -> Result<Value, Refusal> {
     let is_unavailable = !reasons.is_empty();
     reasons.extend(count(counts.at_minimum, "at or below their minimum of in-sync replicas"));
     reasons.extend(count(counts.under_replicated, "that lack in-sync replicas"));
+    reasons.extend(call.broker.admin().placement_troubles().iter().map(|it| format!("Cluster: {}.", it.text)));
     let mut warnings = Vec::new();
     for (id, reported) in &reports {
         reasons.extend(reported.is_err().then(|| format!("Server {id} does not answer.")));

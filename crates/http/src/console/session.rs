@@ -90,6 +90,7 @@ pub(super) fn describe(Call { console, head, broker, caller, .. }: &Call<'_>) ->
         Action::ClusterStatus,
         Action::Diagnose,
         Action::MaintainCluster,
+        Action::MoveReplicas,
         Action::ManageArchive,
         Action::ViewAccess,
         Action::ManageAccess,

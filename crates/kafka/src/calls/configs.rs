@@ -13,6 +13,7 @@ use liftbridge_types::SettingOverrides;
 use tokio::task::consume_budget;
 
 use super::distinct;
+use super::move_throttle::{self, BrokerChange};
 use crate::failure::Failure;
 use crate::group_configs;
 use crate::session::Client;
@@ -22,6 +23,9 @@ use crate::topic_configs::{self, DEFAULT_SOURCE, Described, OwnConfigs, TOPIC_SO
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const GROUP: i8 = 32;
+/// The sources of a value that was set through the API, for one broker or for all.
+const DYNAMIC_BROKER_SOURCE: i8 = 2;
+const DYNAMIC_CLUSTER_SOURCE: i8 = 3;
 /// The source of a value that is in a broker's configuration file.
 const STATIC_BROKER_SOURCE: i8 = 4;
 // The operations of `IncrementalAlterConfigs`.
@@ -41,6 +45,9 @@ pub(super) async fn describe(
             TOPIC => of_topic(client, &resource_name, request.include_synonyms),
             BROKER if !resource_name.is_empty() => {
                 client.ask_for(Need::on_cluster(Action::ClusterStatus)).map(|_| of_broker(client, &resource_name))
+            }
+            BROKER if client.caller.may(Need::on_cluster(Action::ClusterStatus)) => {
+                Ok(throttles(client, DYNAMIC_CLUSTER_SOURCE))
             }
             GROUP => group_configs::describe(client, &resource_name),
             _ => Ok(Vec::new()),
@@ -110,7 +117,20 @@ fn of_broker(client: &Client, number: &str) -> Vec<DescribeConfigsResourceResult
         config_type: value_type as i8,
         ..Default::default()
     };
-    own.into_iter().chain(of_topics).map(described).collect()
+    own.into_iter().chain(of_topics).map(described).chain(throttles(client, DYNAMIC_BROKER_SOURCE)).collect()
+}
+
+/// As in Kafka, the rates are listed only while they are set.
+fn throttles(client: &Client, config_source: i8) -> Vec<DescribeConfigsResourceResult> {
+    let Some(limit) = move_throttle::limit(client) else { return Vec::new() };
+    let described = |name: &str| DescribeConfigsResourceResult {
+        name: name.to_owned(),
+        value: Some(limit.to_string()),
+        config_source,
+        config_type: ValueType::Long as i8,
+        ..Default::default()
+    };
+    move_throttle::RATES.map(described).into()
 }
 
 pub(super) async fn replace(
@@ -163,9 +183,8 @@ pub(super) async fn alter(
                 other => Err(Failure::new(ErrorCode::INVALID_REQUEST, format!("there is no operation {other}"))),
             })
         };
-        // Kafka's tool deletes the throttles of all brokers after a reassignment. None has any.
         let altered = match resource_type {
-            BROKER if configs.iter().all(|it| it.config_operation == DELETE) => Ok(()),
+            BROKER => alter_broker(client, &configs, request.validate_only).await,
             GROUP if configs.iter().any(|it| ![SET, DELETE].contains(&it.config_operation)) => {
                 Err(Failure::new(ErrorCode::INVALID_CONFIG, "the configs of a group can only be set or deleted"))
             }
@@ -188,6 +207,23 @@ pub(super) async fn alter(
     incremental_alter_configs::Response { responses, throttle_time_ms: 0 }
 }
 
+async fn alter_broker(
+    client: &Client,
+    configs: &[incremental_alter_configs::AlterableConfig],
+    is_dry_run: bool,
+) -> Result<(), Failure> {
+    let changes = configs.iter().map(|it| match it.config_operation {
+        SET => Ok(BrokerChange::Set { name: &it.name, value: it.value.as_deref().unwrap_or_default() }),
+        DELETE => Ok(BrokerChange::Delete { name: &it.name }),
+        _ => Err(move_throttle::fixed_config()),
+    });
+    let request = move_throttle::check(client, &changes.collect::<Result<Vec<_>, _>>()?)?;
+    match request {
+        Some(request) if !is_dry_run => move_throttle::set(client, request).await,
+        _ => Ok(()),
+    }
+}
+
 async fn change(
     client: &Client,
     (resource_type, name): (i8, &str),
@@ -195,10 +231,7 @@ async fn change(
     change: impl FnOnce(&mut OwnConfigs) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     if resource_type != TOPIC {
-        return Err(Failure::new(
-            ErrorCode::INVALID_REQUEST,
-            "only topics and groups can be changed here: servers read their configuration file",
-        ));
+        return Err(move_throttle::fixed_config());
     }
     client
         .caller
@@ -207,6 +240,10 @@ async fn change(
     let before = OwnConfigs::of(&client.topic(name)?.overrides, client.broker().kafka().stream_defaults());
     let mut after = before.clone();
     change(&mut after)?;
+    if client.broker().is_servers_stream(name) {
+        // Its settings are fixed, but Kafka's tool sets these lists before it moves replicas with a throttle.
+        after.delete_throttled_replicas();
+    }
     if is_dry_run || after == before {
         return Ok(());
     }

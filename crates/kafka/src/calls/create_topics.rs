@@ -16,7 +16,7 @@ use liftbridge_types::Subject;
 use tokio::task::consume_budget;
 
 use super::distinct;
-use super::replicas::assign;
+use super::reassignments::assign;
 use crate::failure::Failure;
 use crate::session::Client;
 use crate::topic_configs::{self, OwnConfigs};

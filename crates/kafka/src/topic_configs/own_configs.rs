@@ -132,6 +132,10 @@ impl OwnConfigs {
         self.0.remove(name);
     }
 
+    pub(crate) fn delete_throttled_replicas(&mut self) {
+        self.0.retain(|name, _| !find(name).is_ok_and(|config| matches!(config.values, Values::Throttled)));
+    }
+
     /// Removes all configs. A mirror stays one, and checks and our own settings stay: a tool that replaces all configs
     /// does not know those.
     pub(crate) fn clear(&mut self) {

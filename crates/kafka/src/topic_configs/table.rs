@@ -25,6 +25,8 @@ pub(super) const SEGMENT_MS: &str = config_of(StreamSetting::SegmentMaxAge);
 
 const TOPIC_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
 const FOR_EVER: &str = "9223372036854775807";
+/// A longer list of throttled replicas is stored as `*`. That means the same, because the limit applies to every move.
+const THROTTLED_BYTES_MAX: usize = 1024;
 
 const fn config_of(setting: StreamSetting) -> &'static str {
     setting.definition().kafka_config.expect("the table of stream settings names the config")
@@ -126,13 +128,10 @@ impl Values {
                     value.len() <= 16 && value.bytes().all(|it| it.is_ascii_digit() || b".-IV".contains(&it));
                 is_release.then(|| value.to_owned()).ok_or("a release such as `2.8-IV1`".to_owned())
             }
-            Self::Throttled => {
-                let is_list =
-                    value.len() <= 1024 && value.bytes().all(|byte| byte.is_ascii_digit() || b"*:, ".contains(&byte));
-                is_list
-                    .then(|| value.to_owned())
-                    .ok_or("pairs of a partition and a broker, in at most 1024 bytes".to_owned())
+            Self::Throttled if !value.bytes().all(|byte| byte.is_ascii_digit() || b"*:, ".contains(&byte)) => {
+                Err("pairs of a partition and a broker, or `*`".to_owned())
             }
+            Self::Throttled => Ok(if value.len() <= THROTTLED_BYTES_MAX { value } else { "*" }.to_owned()),
         }
     }
 }

@@ -10,12 +10,13 @@ use crate::cluster_event::ClusterEvent;
 use crate::cluster_state::ClusterState;
 use crate::codec::{decode_snapshot, encode_snapshot};
 use crate::command::{
-    AlterStream, AssignReplicas, ChangeInSync, Command, DrainBroker, ElectUnclean, MoveLeader, RemoveBroker,
-    SetReplicaCount,
+    AlterStream, AssignReplicas, BALANCING_LEVEL, ChangeInSync, Command, DrainBroker, ElectUnclean, MoveLeader,
+    MoveSelection, RemoveBroker, SetDisk, SetReplicaCount,
 };
 use crate::log_index::LogIndex;
+use crate::planner::{PlanOptions, plan};
 use crate::rejection::Rejection;
-use crate::state::{Partition, Stream};
+use crate::state::{Disk, MoveStage, Partition, Stream};
 use crate::test_commands::*;
 
 /// An event in a cluster. Its numbers get a meaning only when it is applied.
@@ -71,6 +72,11 @@ enum Happening {
         drained: bool,
     },
     Rebalance,
+    Cancel,
+    Disk {
+        number: u64,
+        is_full: bool,
+    },
 }
 
 fn any_happening() -> impl Strategy<Value = Happening> {
@@ -95,7 +101,9 @@ fn any_happening() -> impl Strategy<Value = Happening> {
         2 => (stream(), number()).prop_map(|(stream, first)| Happening::Assign { stream, first }),
         1 => (stream(), 1..4u32).prop_map(|(stream, replicas)| Happening::Resize { stream, replicas }),
         1 => (number(), any::<bool>()).prop_map(|(number, drained)| Happening::Drain { number, drained }),
-        1 => Just(Happening::Rebalance),
+        2 => Just(Happening::Rebalance),
+        1 => Just(Happening::Cancel),
+        1 => (number(), any::<bool>()).prop_map(|(number, is_full)| Happening::Disk { number, is_full }),
     ]
 }
 
@@ -151,18 +159,44 @@ impl Happening {
             Self::Drain { number, drained } => {
                 Command::DrainBroker(DrainBroker { id: broker(&number.to_string()), drained })
             }
-            Self::Rebalance => Command::RebalanceReplicas,
-            Self::Commit(_) => return None,
-            Self::Fence(_)
-            | Self::Unfence(_)
-            | Self::InSync { .. }
-            | Self::Move { .. }
-            | Self::Elect(_)
-            | Self::Assign { .. } => {
-                return None;
+            Self::Rebalance => rebalance(&cluster.state),
+            Self::Cancel => Command::CancelMoves(MoveSelection::All),
+            Self::Disk { number, is_full } if known(cluster, number) => {
+                let disk = Disk { is_full, ..Disk::default() };
+                Command::SetDisk(SetDisk { broker: cluster.life(&number.to_string()), disk })
             }
+            _ => return None,
         };
         Some(cluster.apply(command))
+    }
+}
+
+fn rebalance(state: &ClusterState) -> Command {
+    if !state.queues_moves() {
+        return Command::RebalanceReplicas;
+    }
+    let dead = state.brokers.iter().filter(|(_, broker)| broker.fenced).map(|(id, _)| id.clone()).collect();
+    Command::QueueMoves(plan(state, &PlanOptions { dead, ..PlanOptions::default() }))
+}
+
+/// A cluster below feature level 21, or one in which moves must wait for each other.
+fn cluster_at(level: u32) -> Cluster {
+    let mut cluster = Cluster::of(3);
+    cluster.state.feature_level = level;
+    cluster.state.placement.balancing.moves_per_server = std::num::NonZero::<u32>::MIN;
+    cluster
+}
+
+/// Checks that each move fits its partition.
+#[track_caller]
+fn check_moves(state: &ClusterState) {
+    for one in state.moves().iter() {
+        let partition = state.partition(&one.partition).unwrap();
+        let expected = if one.stage == MoveStage::Queued { &one.from } else { &one.to };
+        assert_eq!(BTreeSet::from_iter(partition.staying()), BTreeSet::from_iter(&**expected), "{one:?}");
+        assert!(one.to.iter().chain(&*one.from).all(|id| state.brokers.get(id).is_some()), "{one:?}");
+        let has_work = !partition.leaving.is_empty() || one.arriving().any(|id| !partition.isr.contains(id));
+        assert!(has_work, "a complete move is forgotten: {one:?}");
     }
 }
 
@@ -294,9 +328,12 @@ fn check_leaderships(state: &ClusterState, known: &mut Leaderships) {
 
 proptest! {
     #[test]
-    fn whatever_happens_the_invariants_hold(happenings in proptest::collection::vec(any_happening(), 0..80)) {
-        let mut cluster = Cluster::of(3);
-        let mut again = Cluster::of(3);
+    fn whatever_happens_the_invariants_hold(
+        happenings in proptest::collection::vec(any_happening(), 0..80),
+        level in proptest::sample::select(&[crate::CLUSTER_LEVEL, BALANCING_LEVEL][..]),
+    ) {
+        let mut cluster = cluster_at(level);
+        let mut again = cluster_at(level);
         let mut leaderships = Leaderships::new();
         let mut holders = Holders::default();
         for happening in happenings {
@@ -310,6 +347,7 @@ proptest! {
             let came_true = !matches!(outcome, Some(Err(_)));
             prop_assert_eq!(happening.apply(&mut again), outcome, "the same happens on every server");
             check_invariants(&cluster.state);
+            check_moves(&cluster.state);
             check_leaderships(&cluster.state, &mut leaderships);
             if came_true {
                 holders.check(&happening, &before, &cluster.state);

@@ -12,7 +12,7 @@ use crate::state::Node;
 
 /// A change of the members. Only one is made at a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum MembershipChange {
+pub enum MembershipChange {
     /// A server joins as a learner. It votes later, when it has caught up.
     Add {
         /// Its raft id.
@@ -26,6 +26,8 @@ pub(crate) enum MembershipChange {
     },
     /// A learner votes from now on.
     Promote(RaftId),
+    /// A voter becomes a learner.
+    Demote(RaftId),
     /// A server leaves the raft group.
     Remove(RaftId),
 }
@@ -34,14 +36,14 @@ impl MembershipChange {
     /// The raft id of the server that the change is about.
     pub(crate) fn id(&self) -> RaftId {
         match self {
-            Self::Add { id, .. } | Self::Promote(id) | Self::Remove(id) => *id,
+            Self::Add { id, .. } | Self::Promote(id) | Self::Demote(id) | Self::Remove(id) => *id,
         }
     }
 }
 
 impl ClusterState {
     /// Applies a committed change of the members.
-    pub(crate) fn change_membership(&mut self, change: MembershipChange) -> Vec<ClusterEvent> {
+    pub fn change_membership(&mut self, change: MembershipChange) -> Vec<ClusterEvent> {
         match change {
             MembershipChange::Add { id, broker, directory, peer_address } => {
                 let peer_address = Some(peer_address);
@@ -49,9 +51,9 @@ impl ClusterState {
                 self.nodes.insert(id, node.clone());
                 vec![ClusterEvent::NodeChanged { id, node }]
             }
-            MembershipChange::Promote(id) => {
+            MembershipChange::Promote(id) | MembershipChange::Demote(id) => {
                 let Some(node) = self.nodes.get_mut(id) else { return Vec::new() };
-                node.voter = true;
+                node.voter = matches!(change, MembershipChange::Promote(_));
                 vec![ClusterEvent::NodeChanged { id, node: node.clone() }]
             }
             MembershipChange::Remove(id) => {

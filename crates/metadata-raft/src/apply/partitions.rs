@@ -8,8 +8,8 @@ use liftbridge_types::{BrokerId, LeaderEpoch, Offset, PartitionEpoch, PartitionI
 use crate::cluster_event::{ClusterEvent, ReassignedPartitions};
 use crate::cluster_state::ClusterState;
 use crate::command::{
-    BrokerLife, ChangeInSync, ElectUnclean, GiveWay, MoveLeader, PartitionName, PreferLeader, REPAIRS_LEVEL,
-    ReportLoss, TrimPartition,
+    BrokerLife, ChangeInSync, ElectUnclean, GiveWay, MoveLeader, PartitionChange, PartitionName, PreferLeader,
+    REPAIRS_LEVEL, ReportLoss, TrimPartition,
 };
 use crate::failover::{ReplicaRoles, led_uncleanly, reporter_of_loss, unclean_leader, with_serving_leader};
 use crate::log_index::LogIndex;
@@ -17,20 +17,50 @@ use crate::rejection::Rejection;
 use crate::state::{Brokers, Loss, Partition, Stream};
 
 impl ClusterState {
-    /// Sets the in-sync replicas. The proposer must know the present ones. Every new one must send heartbeats and
-    /// still be in the incarnation that the proposer names.
-    pub(crate) fn change_in_sync(
+    /// Tells whether a change would be applied now.
+    ///
+    /// # Errors
+    /// With the rejection that it would get.
+    pub fn check_change(&self, change: &PartitionChange) -> Result<(), Rejection> {
+        self.roles_after(change).map(drop)
+    }
+
+    pub(crate) fn change_partition(
         &mut self,
         index: LogIndex,
-        command: ChangeInSync,
+        change: &PartitionChange,
     ) -> Result<Vec<ClusterEvent>, Rejection> {
+        let roles = self.roles_after(change)?;
+        self.seat_one(index, change.partition(), roles)
+    }
+
+    /// Applies those of the changes that are still possible.
+    pub(crate) fn change_partitions(
+        &mut self,
+        index: LogIndex,
+        changes: impl IntoIterator<Item = PartitionChange>,
+    ) -> Vec<ClusterEvent> {
+        changes.into_iter().filter_map(|change| self.change_partition(index, &change).ok()).flatten().collect()
+    }
+
+    fn roles_after(&self, change: &PartitionChange) -> Result<ReplicaRoles, Rejection> {
+        match change {
+            PartitionChange::InSync(command) => self.with_other_in_sync(command),
+            PartitionChange::Leader(command) => self.with_other_leader(command),
+            PartitionChange::GiveWay(command) => self.after_giving_way(command),
+        }
+    }
+
+    /// Sets the in-sync replicas. The proposer must know the present ones. Every new one must send heartbeats and
+    /// still be in the incarnation that the proposer names.
+    fn with_other_in_sync(&self, command: &ChangeInSync) -> Result<ReplicaRoles, Rejection> {
         let ChangeInSync { partition: name, leader_epoch, epoch, in_sync, damaged } = command;
-        let partition = self.partition(&name)?;
+        let partition = self.partition(name)?;
         let leader = partition.leader.as_ref().ok_or(Rejection::Stale)?;
-        if (partition.leader_epoch, partition.epoch) != (leader_epoch, epoch) {
+        if partition.leader_epoch != *leader_epoch || partition.epoch != *epoch {
             return Err(Rejection::Stale);
         }
-        for life in &in_sync {
+        for life in in_sync {
             if !self.brokers.is_serving(&life.id) || !is_in_life(partition, life, &self.brokers) {
                 return Err(Rejection::NotEligible { id: life.id.clone() });
             }
@@ -40,26 +70,25 @@ impl ClusterState {
             return Err(Rejection::NotEligible { id: leader.clone() });
         }
         let roles = ReplicaRoles::of(partition).with_in_sync(is_in_sync);
-        self.seat_one(index, &name, damaged.iter().fold(roles, ReplicaRoles::lose))
+        Ok(damaged.iter().fold(roles, ReplicaRoles::lose))
     }
 
     /// Gives the leadership to another replica that has every committed record.
-    pub(crate) fn move_leader(&mut self, index: LogIndex, command: MoveLeader) -> Result<Vec<ClusterEvent>, Rejection> {
+    fn with_other_leader(&self, command: &MoveLeader) -> Result<ReplicaRoles, Rejection> {
         let MoveLeader { partition: name, epoch, to, leaves } = command;
-        let partition = self.partition(&name)?;
-        if partition.epoch != epoch || partition.leader.as_ref() == Some(&to) {
+        let partition = self.partition(name)?;
+        if partition.epoch != *epoch || partition.leader.as_ref() == Some(to) {
             return Err(Rejection::Stale);
         }
-        let has_all = partition.isr.contains(&to) || partition.eligible.contains(&to);
-        if !has_all || !self.brokers.is_serving(&to) {
-            return Err(Rejection::NotEligible { id: to });
+        let has_all = partition.isr.contains(to) || partition.eligible.contains(to);
+        if !has_all || !self.brokers.is_serving(to) {
+            return Err(Rejection::NotEligible { id: to.clone() });
         }
-        let roles = led_by(partition, &to, leaves);
-        self.seat_one(index, &name, roles)
+        Ok(led_by(partition, to, *leaves))
     }
 
     /// Gives the leadership to a replica whose log is longer than the leader's.
-    pub(crate) fn give_way(&mut self, index: LogIndex, command: &GiveWay) -> Result<Vec<ClusterEvent>, Rejection> {
+    fn after_giving_way(&self, command: &GiveWay) -> Result<ReplicaRoles, Rejection> {
         let GiveWay { partition: name, epoch, to } = command;
         let partition = self.partition(name)?;
         if partition.epoch != *epoch || partition.leader.as_ref() == Some(&to.id) {
@@ -68,8 +97,7 @@ impl ClusterState {
         if !self.brokers.is_serving(&to.id) || !is_in_life(partition, to, &self.brokers) {
             return Err(Rejection::NotEligible { id: to.id.clone() });
         }
-        let roles = led_by(partition, &to.id, true);
-        self.seat_one(index, name, roles)
+        Ok(led_by(partition, &to.id, true))
     }
 
     /// Ends the leadership of a replica that has lost committed records. Another replica that has them all leads, now
@@ -120,6 +148,8 @@ impl ClusterState {
         if !partition.staying().any(|id| id == leader) {
             return Err(Rejection::NotEligible { id: leader.clone() });
         }
+        self.pin_leader(name, leader);
+        let partition = self.partition(name)?;
         if partition.replicas.first() == Some(leader) {
             return Ok(Vec::new());
         }
@@ -152,7 +182,26 @@ impl ClusterState {
         mut roles: impl FnMut(&Stream, PartitionId, &Partition, &Brokers) -> ReplicaRoles,
     ) -> Vec<ClusterEvent> {
         let brokers = &mut self.brokers;
-        let reassigned = self.streams.iter_mut().filter_map(|stream| seat_stream(index, stream, brokers, &mut roles));
+        let reassigned =
+            self.streams.iter_mut().filter_map(|stream| seat_stream(index, stream, all_numbers(), brokers, &mut roles));
+        reassigned.collect()
+    }
+
+    /// Does the same for the partitions of which this broker has a replica. Below feature level 21 it asks about all
+    /// partitions, as the servers of earlier releases do.
+    pub(crate) fn seat_on(
+        &mut self,
+        index: LogIndex,
+        id: &BrokerId,
+        mut roles: impl FnMut(&Stream, PartitionId, &Partition, &Brokers) -> ReplicaRoles,
+    ) -> Vec<ClusterEvent> {
+        if !self.queues_moves() {
+            return self.seat_all(index, roles);
+        }
+        let kept = Vec::from_iter(self.brokers.replicas.of(id).map(|(name, numbers)| (name.clone(), numbers.clone())));
+        let reassigned = kept.into_iter().filter_map(|(name, numbers)| {
+            seat_stream(index, self.streams.get_shared_mut(&name)?, numbers, &mut self.brokers, &mut roles)
+        });
         reassigned.collect()
     }
 
@@ -167,10 +216,10 @@ impl ClusterState {
         let Some(stream) = self.streams.get_shared_mut(name) else { return Vec::new() };
         let mut roles =
             |stream: &Stream, _, partition: &Partition, brokers: &Brokers| roles(stream, partition, brokers);
-        seat_stream(index, stream, &mut self.brokers, &mut roles).into_iter().collect()
+        seat_stream(index, stream, all_numbers(), &mut self.brokers, &mut roles).into_iter().collect()
     }
 
-    pub(super) fn partition(&self, name: &PartitionName) -> Result<&Partition, Rejection> {
+    pub(crate) fn partition(&self, name: &PartitionName) -> Result<&Partition, Rejection> {
         let stream = self.streams.get(name.stream.as_str()).filter(|stream| stream.id == name.stream_id);
         stream.ok_or(Rejection::StreamNotFound)?.partition(name.partition).ok_or(Rejection::PartitionNotFound)
     }
@@ -184,6 +233,7 @@ impl ClusterState {
         let stream = self.streams.get_mut(&name.stream).ok_or(Rejection::StreamNotFound)?;
         let roles = roles.settled(&stream.overrides, &self.brokers);
         let partition = stream.partition_mut(name.partition).ok_or(Rejection::PartitionNotFound)?;
+        self.brokers.replicas.replace(&name.stream, name.partition, &partition.replicas, &roles.replicas);
         seat(index, partition, roles, &mut self.brokers);
         let partitions = vec![(name.partition, partition.clone())];
         let reassigned = ReassignedPartitions { stream: stream.id, name: stream.name.clone(), partitions };
@@ -191,26 +241,33 @@ impl ClusterState {
     }
 }
 
-/// Does the work of [`ClusterState::seat_all`] for one stream.
+fn all_numbers() -> impl Iterator<Item = PartitionId> {
+    (0..).map_while(PartitionId::new)
+}
+
+/// Does the work of [`ClusterState::seat_all`] for one stream, up to the first number that it does not have.
 fn seat_stream(
     index: LogIndex,
     stream: &mut Arc<Stream>,
+    numbers: impl IntoIterator<Item = PartitionId>,
     brokers: &mut Brokers,
     roles: &mut impl FnMut(&Stream, PartitionId, &Partition, &Brokers) -> ReplicaRoles,
 ) -> Option<ClusterEvent> {
     let mut changed = Vec::new();
-    for (at, number) in (0..stream.partitions.len()).zip((0..).filter_map(PartitionId::new)) {
-        let Some(partition) = stream.partitions.get(at) else { break };
+    for number in numbers {
+        let Some(partition) = stream.partition(number) else { break };
         let wanted = roles(stream, number, partition, brokers).settled(&stream.overrides, brokers);
         if wanted == ReplicaRoles::of(partition) {
             continue;
         }
+        brokers.replicas.replace(&stream.name, number, &partition.replicas, &wanted.replicas);
         // A stream is copied only if it changes, and only if a reader shares it.
-        let Some(partition) = Arc::make_mut(stream).partitions.get_mut(at) else { break };
+        let Some(partition) = Arc::make_mut(stream).partition_mut(number) else { break };
         seat(index, partition, wanted, brokers);
-        changed.push(at);
+        changed.push((number, partition.clone()));
     }
-    reassigned(stream, &changed)
+    let reassigned = ReassignedPartitions { stream: stream.id, name: stream.name.clone(), partitions: changed };
+    (!reassigned.partitions.is_empty()).then_some(ClusterEvent::PartitionsReassigned(reassigned))
 }
 
 /// Whether this is the present incarnation of a replica: neither has its broker restarted since, nor was the replica
@@ -280,19 +337,6 @@ fn joined(partition: &Partition, replicas: &[BrokerId]) -> Arc<[(BrokerId, Parti
         false => Some(partition.epoch),
     };
     replicas.iter().filter_map(|id| Some((id.clone(), since(id)?))).collect()
-}
-
-fn reassigned(stream: &Stream, changed: &[usize]) -> Option<ClusterEvent> {
-    if changed.is_empty() {
-        return None;
-    }
-    let numbered = stream.numbered_partitions().enumerate();
-    let partitions = numbered.filter(|(at, _)| changed.binary_search(at).is_ok());
-    Some(ClusterEvent::PartitionsReassigned(ReassignedPartitions {
-        stream: stream.id,
-        name: stream.name.clone(),
-        partitions: partitions.map(|(_, (id, partition))| (id, partition.clone())).collect(),
-    }))
 }
 
 #[cfg(test)]

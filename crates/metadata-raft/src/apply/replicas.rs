@@ -1,29 +1,22 @@
-//! Moves replicas on request: of one partition, of a whole stream, of one broker or of the whole cluster.
-//!
-//! The old replicas stay beside the new ones until the new ones have every record, see
-//! [`ReplicaRoles::kept_by`](crate::failover::ReplicaRoles::kept_by). So any number of partitions can move at the same
-//! time without risk.
+//! Changes where replicas belong: those of one partition, of a whole stream, or of one broker. Module `moves` takes
+//! them there.
 
-use liftbridge_types::BrokerId;
+use liftbridge_types::StreamName;
 
 use crate::cluster_event::ClusterEvent;
 use crate::cluster_state::ClusterState;
-use crate::command::{AssignReplicas, DrainBroker, REPAIRS_LEVEL, ReplicaCount, SetReplicaCount};
-use crate::failover::ReplicaRoles;
+use crate::command::{AssignReplicas, DrainBroker, MoveSelection, REPAIRS_LEVEL, ReplicaCount, SetReplicaCount};
 use crate::log_index::LogIndex;
-use crate::placement::{neighbours, relief, replacement};
-use crate::preferred_leaders::PreferredLeaders;
+use crate::planner::{missing_replicas, surplus_replicas};
 use crate::rejection::Rejection;
-use crate::state::{Brokers, Partition, Stream, is_created_by_servers};
-use crate::stream_counts::StreamCounts;
+use crate::state::{Move, MoveOrigin, MoveReason, MoveStage, is_created_by_servers};
 
 impl ClusterState {
-    /// Moves a partition to these brokers.
-    pub(crate) fn assign_replicas(
-        &mut self,
-        index: LogIndex,
-        command: &AssignReplicas,
-    ) -> Result<Vec<ClusterEvent>, Rejection> {
+    /// The move that a command asks for.
+    ///
+    /// # Errors
+    /// With the rejection that the command would get.
+    pub fn requested_move(&self, command: &AssignReplicas) -> Result<Move, Rejection> {
         let AssignReplicas { partition: name, replicas } = command;
         let partition = self.partition(name)?;
         let wanted = self.streams.get(name.stream.as_str()).map_or(0, |stream| match stream.replicas {
@@ -34,17 +27,35 @@ impl ClusterState {
             return Err(Rejection::ReplicaCount { wanted });
         }
         for (at, id) in replicas.iter().enumerate() {
-            // The partition would wait for a new replica that sends no heartbeats.
-            let can_keep = partition.replicas.contains(id) || self.brokers.is_serving(id);
+            // The partition would wait for a new replica that sends no heartbeats or has no space.
+            let can_arrive = self.brokers.get(id).is_some_and(|broker| !broker.fenced && !broker.disk.is_full);
+            let can_keep = partition.replicas.contains(id) || can_arrive;
             if !can_keep || replicas.iter().take(at).any(|earlier| earlier == id) {
                 return Err(Rejection::NotEligible { id: id.clone() });
             }
         }
-        let roles = ReplicaRoles::of(partition).kept_by(replicas);
-        if roles == ReplicaRoles::of(partition) {
-            return Ok(Vec::new());
+        Ok(Move {
+            partition: name.clone(),
+            from: partition.staying().cloned().collect(),
+            to: replicas.as_slice().into(),
+            reason: MoveReason::Requested,
+            stage: MoveStage::Queued,
+            origin: MoveOrigin::Operator,
+        })
+    }
+
+    /// Moves a partition to these brokers.
+    pub(crate) fn assign_replicas(
+        &mut self,
+        index: LogIndex,
+        command: &AssignReplicas,
+    ) -> Result<Vec<ClusterEvent>, Rejection> {
+        let requested = self.requested_move(command)?;
+        if !self.queues_moves() {
+            return Ok(self.place_on(index, &requested.partition, &requested.to));
         }
-        self.seat_one(index, name, roles)
+        self.placement.pinned.insert(requested.partition.key());
+        Ok(self.queue_move(index, requested))
     }
 
     /// Changes the number of replicas of each partition of a stream.
@@ -53,8 +64,9 @@ impl ClusterState {
         index: LogIndex,
         command: &SetReplicaCount,
     ) -> Result<Vec<ClusterEvent>, Rejection> {
-        let SetReplicaCount { name, count } = command;
-        let (factor, brokers) = (*count, self.brokers.count());
+        let name = &command.name;
+        let factor = command.count;
+        let brokers = self.brokers.count();
         if factor == 0 {
             return Err(Rejection::NoReplicas { factor });
         }
@@ -70,14 +82,36 @@ impl ClusterState {
         } else if stream.is_internal {
             stream.replicas = ReplicaCount::UpTo(factor);
         }
-        let mut preferred = PreferredLeaders::default();
-        let wanted = usize::try_from(factor).unwrap_or(usize::MAX);
-        Ok(self.seat_named(index, name, |stream, partition, brokers| {
-            resized(stream, partition, wanted, brokers, &mut preferred)
-        }))
+        if !self.queues_moves() {
+            return Ok(self.legacy_resize(index, name));
+        }
+        let mut events = self.drop_surplus_replicas(index, name);
+        events.extend(self.add_missing_replicas(index));
+        Ok(events)
     }
 
-    /// Moves a broker's replicas to other brokers, if there are others. Or allows the broker to keep replicas again.
+    fn drop_surplus_replicas(&mut self, index: LogIndex, name: &StreamName) -> Vec<ClusterEvent> {
+        let moves = self.streams.get(name.as_str()).map(|stream| surplus_replicas(self, stream)).unwrap_or_default();
+        moves.into_iter().flat_map(|one| self.queue_move(index, one)).collect()
+    }
+
+    /// Gives more replicas to the partitions that have too few, as far as there are brokers for them.
+    pub(super) fn add_missing_replicas(&mut self, index: LogIndex) -> Vec<ClusterEvent> {
+        let mut events = Vec::new();
+        for one in missing_replicas(self) {
+            let name = one.partition.clone();
+            events.extend(self.queue_move(index, one));
+            // Internal streams are small, and a new cluster cannot lose a server before they have their replicas.
+            if self.streams.get(name.stream.as_str()).is_some_and(|stream| stream.is_internal)
+                && let Some(queued) = self.placement.moves.remove(name.key())
+            {
+                events.extend(self.start_move(index, queued));
+            }
+        }
+        events
+    }
+
+    /// Keeps new replicas away from a broker, or ends its drain.
     pub(crate) fn drain_broker(
         &mut self,
         index: LogIndex,
@@ -85,68 +119,18 @@ impl ClusterState {
     ) -> Result<Vec<ClusterEvent>, Rejection> {
         let DrainBroker { id, drained } = command;
         self.brokers.get_mut(id).ok_or(Rejection::BrokerNotFound)?.drained = *drained;
-        if !drained {
-            return Ok(Vec::new());
+        if !self.queues_moves() {
+            return Ok(if *drained { self.legacy_drain(index, id) } else { Vec::new() });
         }
-        Ok(self.seat_all(index, |_, _, partition, brokers| relieved_of(partition, id, brokers)))
+        if *drained {
+            return Ok(self.cancel_moves(index, &MoveSelection::ToBroker(id.clone())));
+        }
+        let is_of_drain = |one: &Move| one.reason == MoveReason::Drain && one.departing().any(|from| from == id);
+        let cancelled = self.placement.moves.take(is_of_drain);
+        let mut events = self.turn_back(index, cancelled);
+        events.extend(self.add_missing_replicas(index));
+        Ok(events)
     }
-
-    /// Moves replicas from brokers that keep more to brokers that keep fewer, first within each stream, then over all
-    /// streams.
-    pub(crate) fn rebalance_replicas(&mut self, index: LogIndex) -> Vec<ClusterEvent> {
-        let mut preferred = PreferredLeaders::default();
-        let mut kept = StreamCounts::default();
-        self.seat_all(index, |stream, _, partition, brokers| {
-            kept.turn_to(stream, Partition::staying);
-            let roles = ReplicaRoles::of(partition);
-            let staying = roles.staying();
-            // One move of a partition must end before the next begins.
-            let is_still = partition.leaving.is_empty() && !partition.paused && partition.leader.is_some();
-            if !is_still {
-                return roles;
-            }
-            let Some((from, to)) = relief(brokers, &staying, |id| kept.of(id)) else { return roles };
-            kept.transfer(&from, &to);
-            roles.kept_by(&preferred.with_instead(stream, &staying, &from, to))
-        })
-    }
-}
-
-/// Changes the number of staying replicas to `wanted`. The leader is kept first, then in-sync replicas, then replicas
-/// that share their rack with the fewest others.
-fn resized(
-    stream: &Stream,
-    partition: &Partition,
-    wanted: usize,
-    brokers: &Brokers,
-    preferred: &mut PreferredLeaders,
-) -> ReplicaRoles {
-    let roles = ReplicaRoles::of(partition);
-    let mut staying = roles.staying();
-    while staying.len() > wanted {
-        let dispensable = |id: &BrokerId| {
-            (partition.leader.as_ref() != Some(id), !partition.isr.contains(id), neighbours(brokers, id, &staying))
-        };
-        let Some((at, _)) = staying.iter().enumerate().max_by_key(|(_, id)| dispensable(id)) else { break };
-        staying.remove(at);
-    }
-    while staying.len() < wanted {
-        // A replica that was about to leave has most of the records already.
-        let returning = partition.leaving.iter().find(|id| !staying.contains(id)).cloned();
-        let Some(next) = returning.or_else(|| replacement(brokers, &staying)) else { break };
-        staying = preferred.with_another(stream, &staying, next);
-    }
-    roles.kept_by(&staying)
-}
-
-/// Replaces `id` by another broker, if there is one.
-fn relieved_of(partition: &Partition, id: &BrokerId, brokers: &Brokers) -> ReplicaRoles {
-    let roles = ReplicaRoles::of(partition);
-    let mut staying = roles.staying();
-    let Some(place) = staying.iter_mut().find(|staying| *staying == id) else { return roles };
-    let Some(instead) = replacement(brokers, &partition.replicas) else { return roles };
-    *place = instead;
-    roles.kept_by(&staying)
 }
 
 #[cfg(test)]

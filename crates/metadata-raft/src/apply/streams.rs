@@ -14,7 +14,7 @@ use crate::command::{
 };
 use crate::failover::ReplicaRoles;
 use crate::log_index::LogIndex;
-use crate::placement::{Placement, place};
+use crate::planner::{Placement, place};
 use crate::rejection::Rejection;
 use crate::state::{Brokers, ChangeTimes, Partition, PartitionArchive, Stream, is_created_by_servers};
 
@@ -48,6 +48,7 @@ impl ClusterState {
             resume_all: false,
             partitions,
         });
+        self.brokers.replicas.add_stream(&stream);
         self.streams.insert(stream.clone());
         let rebalanced = self.rebalance_readers(index, &stream.name);
         Ok([ClusterEvent::StreamCreated(stream)].into_iter().chain(rebalanced).collect())
@@ -108,6 +109,7 @@ impl ClusterState {
             self.brokers.count_open(&partition);
             grown.partitions.push(partition);
         }
+        self.brokers.replicas.add_stream(stream);
         let added = ClusterEvent::PartitionsAdded(Arc::clone(stream));
         Ok([added].into_iter().chain(self.rebalance_readers(index, name)).collect())
     }
@@ -121,6 +123,9 @@ impl ClusterState {
         for partition in stream.partitions.iter().filter(|partition| !partition.paused) {
             self.brokers.count_closed(partition);
         }
+        self.brokers.replicas.remove_stream(&command.name);
+        self.placement.moves.take(|one| one.partition.stream_id == stream.id);
+        self.placement.pinned.retain(|key| key.stream != stream.id);
         self.links.streams.remove(&command.name);
         let deleted = ClusterEvent::StreamDeleted(DeletedStream { id: stream.id, name: stream.name.clone() });
         Ok([deleted].into_iter().chain(self.rebalance_readers(index, &stream.name)).collect())

@@ -4,10 +4,12 @@ use liftbridge_types::BrokerId;
 
 use crate::cluster_event::ClusterEvent;
 use crate::cluster_state::ClusterState;
-use crate::command::{BrokerLife, ChangeInSync, Command, ReplicaCount};
+use crate::command::{
+    BALANCING_LEVEL, BrokerLife, ChangeInSync, Command, DrainBroker, MoveLeader, ReplicaCount, SetDisk,
+};
 use crate::log_index::LogIndex;
 use crate::rejection::Rejection;
-use crate::state::Partition;
+use crate::state::{Disk, Move, Partition};
 use crate::test_commands::*;
 
 /// The servers `1`, `2` and so on, which all send heartbeats, and the index of the last command.
@@ -27,6 +29,56 @@ impl Cluster {
             cluster.unfence(&number.to_string());
         }
         cluster
+    }
+
+    /// A new cluster that queues its moves. Each letter is the rack of one server, and `-` stands for none.
+    pub(crate) fn in_racks(racks: &str) -> Self {
+        let mut cluster = Self { state: ClusterState::founded_at("test".to_owned(), BALANCING_LEVEL), index: 1 };
+        cluster.join(racks);
+        cluster
+    }
+
+    pub(crate) fn join(&mut self, racks: &str) {
+        for rack in racks.chars() {
+            let mut number = 1;
+            if self.state.brokers.count() > 0 {
+                number = self.state.nodes.last_id().get() + 1;
+                self.state.change_membership(added(number));
+            }
+            self.done(start_as(number, |member| member.rack = (rack != '-').then(|| rack.to_string())));
+            self.unfence(&number.to_string());
+        }
+    }
+
+    pub(crate) fn drain(&mut self, id: &str) {
+        self.done(Command::DrainBroker(DrainBroker { id: broker(id), drained: true }));
+    }
+
+    pub(crate) fn set_disk(&mut self, id: &str, disk: Disk) {
+        self.done(Command::SetDisk(SetDisk { broker: self.life(id), disk }));
+    }
+
+    /// Does what the leader of a moving partition does: it brings the live replicas in sync, and hands over.
+    pub(crate) fn catch_up(&mut self, stream: &str, number: u32) {
+        let replicas = self.partition(stream, number).replicas.clone();
+        let live = Vec::from_iter(replicas.iter().filter(|id| self.state.brokers.is_serving(id)).map(BrokerId::as_str));
+        self.done(Command::ChangeInSync(self.in_sync(stream, number, &live)));
+        let ChangeInSync { partition, epoch, .. } = self.in_sync(stream, number, &[]);
+        let to = broker(live[0]);
+        if self.partition(stream, number).leader.as_ref() != Some(&to) {
+            self.done(Command::MoveLeader(MoveLeader { partition, epoch, to, leaves: false }));
+        }
+    }
+
+    /// Queues the moves, and lets all moves go as far as they can.
+    pub(crate) fn carry_out(&mut self, moves: Vec<Move>) {
+        self.done(Command::QueueMoves(moves));
+        let mut before = None;
+        while before.replace(self.state.moves().clone()).as_ref() != Some(self.state.moves()) {
+            for name in Vec::from_iter(self.state.moves().running().map(|one| one.partition.clone())) {
+                self.catch_up(name.stream.as_str(), name.partition.get());
+            }
+        }
     }
 
     pub(crate) fn apply(&mut self, command: Command) -> Result<Vec<ClusterEvent>, Rejection> {

@@ -2,6 +2,7 @@
 
 mod groups;
 mod operations;
+mod partition_changes;
 mod repairs;
 mod replicas;
 
@@ -19,8 +20,8 @@ use liftbridge_types::{
 use prost::Message;
 
 use super::{
-    DecodeError, archive, broker_id, check_version, directory_id, kafka, overrides, partition_id, port, producers,
-    queues, raft_id,
+    DecodeError, archive, balancing, broker_id, check_version, directory_id, kafka, overrides, partition_id, port,
+    producers, queues, raft_id,
 };
 use crate::command::{
     AddPartitions, AdvertiseKafka, AlterStream, BrokerLife, ChangeInSync, Command, CreateStream, DeleteStream,
@@ -37,10 +38,7 @@ const VERSION: u32 = 1;
 /// Encodes the command as the data of an entry.
 pub(crate) fn encode_command(command: Command) -> Vec<u8> {
     let command = match command {
-        Command::RegisterBroker(RegisterBroker { id, host, port, member }) => {
-            let (id, port, member) = (id.as_str().to_owned(), port.into(), member.map(encode_member));
-            Wire::RegisterBroker(v1::RegisterBrokerCommand { id, host, port, member })
-        }
+        Command::RegisterBroker(command) => Wire::RegisterBroker(encode_registration(command)),
         Command::CreateStream(command) => Wire::CreateStream(encode_create(command)),
         Command::DeleteStream(DeleteStream { name }) => {
             Wire::DeleteStream(v1::DeleteStreamCommand { name: name.as_str().to_owned() })
@@ -90,6 +88,11 @@ pub(crate) fn encode_command(command: Command) -> Vec<u8> {
         Command::ReportLoss(command) => Wire::ReportLoss(repairs::encode_loss(&command)),
         Command::MarkInternal(command) => Wire::MarkInternal(repairs::encode_mark(&command)),
         Command::RemoveQueue(id) => Wire::RemoveQueue(id),
+        Command::QueueMoves(moves) => Wire::QueueMoves(balancing::encode_moves(&moves)),
+        Command::CancelMoves(selection) => Wire::CancelMoves(balancing::encode_selection(&selection)),
+        Command::SetBalancing(command) => Wire::SetBalancing(balancing::encode_settings(command)),
+        Command::SetDisk(command) => Wire::SetDisk(balancing::encode_set_disk(&command)),
+        Command::ChangePartitions(changes) => Wire::ChangePartitions(partition_changes::encode(&changes)),
         Command::Link(command) => super::links::encode_command(*command),
         Command::FinalizeUpgrade(command) => Wire::FinalizeUpgrade(operations::encode_finalize(&command)),
         Command::SetMaintenance(command) => Wire::SetMaintenance(operations::encode_maintenance(&command)),
@@ -115,12 +118,7 @@ pub(crate) fn decode_command(data: &[u8]) -> Result<Command, DecodeError> {
 
 fn decode_kind(command: Wire) -> Result<Command, DecodeError> {
     Ok(match command {
-        Wire::RegisterBroker(wire) => Command::RegisterBroker(RegisterBroker {
-            id: BrokerId::new(&wire.id).map_err(|source| DecodeError::Name { field: "id", source })?,
-            host: wire.host,
-            port: port(wire.port)?,
-            member: wire.member.map(decode_member).transpose()?,
-        }),
+        Wire::RegisterBroker(wire) => Command::RegisterBroker(decode_registration(wire)?),
         Wire::CreateStream(wire) => Command::CreateStream(decode_create(wire)?),
         Wire::DeleteStream(wire) => Command::DeleteStream(DeleteStream { name: stream_name(&wire.name)? }),
         Wire::PauseStream(wire) => Command::PauseStream(decode_pause(&wire)?),
@@ -165,6 +163,11 @@ fn decode_kind(command: Wire) -> Result<Command, DecodeError> {
         Wire::ReportLoss(wire) => Command::ReportLoss(repairs::decode_loss(wire)?),
         Wire::MarkInternal(wire) => Command::MarkInternal(repairs::decode_mark(&wire)?),
         Wire::RemoveQueue(id) => Command::RemoveQueue(id),
+        Wire::QueueMoves(wire) => Command::QueueMoves(balancing::decode_moves(wire)?),
+        Wire::CancelMoves(wire) => Command::CancelMoves(balancing::decode_selection(wire)?),
+        Wire::SetBalancing(wire) => Command::SetBalancing(balancing::decode_settings(wire)?),
+        Wire::SetDisk(wire) => Command::SetDisk(balancing::decode_set_disk(wire)?),
+        Wire::ChangePartitions(wire) => Command::ChangePartitions(partition_changes::decode(wire)?),
         Wire::PutLink(wire) => super::links::decode_put(wire),
         Wire::CreateLinked(wire) => super::links::decode_creation(wire)?,
         Wire::ChangeLinked(wire) => super::links::decode_change(wire)?,
@@ -261,6 +264,19 @@ fn encode_preference(PreferLeader { partition, leader }: &PreferLeader) -> v1::P
 
 fn decode_preference(wire: v1::PreferLeaderCommand) -> Result<PreferLeader, DecodeError> {
     Ok(PreferLeader { partition: decode_partition(wire.partition)?, leader: broker_id(&wire.leader)? })
+}
+
+fn encode_registration(RegisterBroker { id, host, port, member }: RegisterBroker) -> v1::RegisterBrokerCommand {
+    v1::RegisterBrokerCommand { id: id.to_string(), host, port: port.into(), member: member.map(encode_member) }
+}
+
+fn decode_registration(wire: v1::RegisterBrokerCommand) -> Result<RegisterBroker, DecodeError> {
+    Ok(RegisterBroker {
+        id: BrokerId::new(&wire.id).map_err(|source| DecodeError::Name { field: "id", source })?,
+        host: wire.host,
+        port: port(wire.port)?,
+        member: wire.member.map(decode_member).transpose()?,
+    })
 }
 
 fn encode_member(member: Member) -> v1::BrokerMember {

@@ -31,6 +31,7 @@ pub(crate) fn encode_membership_change(change: &MembershipChange) -> Vec<u8> {
             peer_address: peer_address.clone(),
         }),
         MembershipChange::Promote(id) => Wire::Promote(id.get()),
+        MembershipChange::Demote(id) => Wire::Demote(id.get()),
         MembershipChange::Remove(id) => Wire::Remove(id.get()),
     };
     v1::MembershipChange { change: Some(change) }.encode_to_vec()
@@ -47,6 +48,7 @@ pub(crate) fn decode_membership_change(context: &[u8]) -> Result<MembershipChang
             peer_address: wire.peer_address,
         },
         Wire::Promote(id) => MembershipChange::Promote(raft_id(id)?),
+        Wire::Demote(id) => MembershipChange::Demote(raft_id(id)?),
         Wire::Remove(id) => MembershipChange::Remove(raft_id(id)?),
     })
 }
@@ -88,6 +90,7 @@ mod tests {
         };
         check_golden(&add, b"\x0a\x0d\x08\x02\x12\x01b\x1a\x01d\x22\x03h:1");
         check_golden(&MembershipChange::Promote(id(2)), b"\x10\x02");
+        check_golden(&MembershipChange::Demote(id(2)), b"\x20\x02");
         check_golden(&MembershipChange::Remove(id(300)), b"\x18\xac\x02");
     }
 

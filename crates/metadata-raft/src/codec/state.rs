@@ -22,16 +22,16 @@ use super::command::{
     decode_join, decode_replicas, decode_timeout, encode_join, encode_replicas, encode_timeout, stream_name,
 };
 use super::{
-    DecodeError, archive, broker_id, check_version, directory_id, kafka, overrides, port, producers, queues, raft_id,
+    DecodeError, archive, balancing, broker_id, check_version, directory_id, kafka, overrides, port, producers, queues,
+    raft_id,
 };
 use crate::cluster_state::{ClusterState, FEATURE_LEVEL};
 use crate::command::{PARTITIONS_PER_STREAM_MAX, ReplicaCount};
 use crate::digest::Digest;
 use crate::log_index::LogIndex;
 use crate::node_id::RaftId;
-use crate::placement::Load;
 use crate::state::{
-    Broker, Brokers, ChangeTimes, Groups, Loss, Node, Nodes, Partition, Stream, Streams, is_created_by_servers,
+    Broker, Brokers, ChangeTimes, Groups, Load, Loss, Node, Nodes, Partition, Stream, Streams, is_created_by_servers,
 };
 
 /// The version of snapshots written here, and the newest one that can be read.
@@ -70,6 +70,7 @@ pub(crate) fn encode_snapshot(
         kafka_addresses: kafka::encode_addresses(&broker.kafka_addresses),
         maintenance: broker.is_in_maintenance,
         stopping: broker.is_stopping,
+        disk: balancing::encode_disk(broker.disk),
         fenced: broker.fenced,
         rack: broker.rack.clone(),
         feature_level: broker.feature_level,
@@ -100,6 +101,7 @@ pub(crate) fn encode_snapshot(
             queues: state.queues().iter().map(|queue| queues::encode(queue)).collect(),
             links: super::links::encode_links(state.links()),
             linked_streams: super::links::encode_streams(state.links()),
+            placement: balancing::encode_state(&state.placement),
         }),
     };
     message.encode_to_vec()
@@ -155,6 +157,7 @@ pub(crate) fn decode_snapshot(bytes: &[u8]) -> Result<SnapshotContents, DecodeEr
             archive: archive::decode_state(state.archive.unwrap_or_default())?,
             queues: queues::decode_all(state.queues)?,
             links: super::links::decode(&state.links, state.linked_streams)?,
+            placement: balancing::decode_state(state.placement)?,
         }
         .with_loads_counted(),
     })
@@ -182,6 +185,7 @@ fn decode_brokers(wire: Vec<v1::BrokerState>) -> Result<(Brokers, Vec<BrokerId>)
             kafka_addresses: kafka::decode_addresses(broker.kafka_addresses)?,
             is_in_maintenance: broker.maintenance,
             is_stopping: broker.stopping,
+            disk: balancing::decode_disk(broker.disk)?,
             load: Load::default(),
         };
         brokers.insert(id.clone(), broker);

@@ -23,8 +23,8 @@ pub struct SetReplicaCount {
     pub count: u32,
 }
 
-/// Moves a broker's replicas to other brokers, as far as there are others, and places no new ones on it. Or allows
-/// the broker to keep replicas again.
+/// Places no more replicas on a broker, or allows it replicas again. The moves of its replicas follow in other
+/// commands. Below feature level 21, this command begins them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DrainBroker {
     /// The broker.

@@ -7,6 +7,7 @@ use liftbridge_commitlog::Volume;
 use crate::cluster_state::{ClusterState, FEATURE_LEVEL};
 use crate::controller::ControllerOptions;
 use crate::encryption_at_rest::EncryptionAtRest;
+use crate::planner::VoterSettings;
 use crate::raft_node::NodeOptions;
 use crate::raft_storage::{OpenMetadataError, OpenedStorage, RaftStorage};
 
@@ -26,8 +27,8 @@ pub struct MetadataOptions {
     pub may_found: bool,
     /// How long a broker may send no heartbeat before it is fenced.
     pub session_timeout: Duration,
-    /// The most servers that vote. 0 = all.
-    pub voters_max: usize,
+    /// How many servers vote.
+    pub voters: VoterSettings,
     /// Whether a partition that lost all in-sync replicas gets a leader that may lack committed records.
     pub unclean_elections: bool,
     /// The seed for election timeouts. It must differ on every server and after every start.
@@ -46,7 +47,7 @@ impl MetadataOptions {
             new_feature_level: FEATURE_LEVEL,
             may_found: true,
             session_timeout: Duration::from_secs(2),
-            voters_max: 0,
+            voters: VoterSettings::default(),
             unclean_elections: false,
             seed: 0,
             at_rest: EncryptionAtRest::default(),
@@ -54,8 +55,7 @@ impl MetadataOptions {
     }
 
     pub(crate) fn open_storage(&self, volume: &dyn Volume) -> Result<OpenedStorage, OpenMetadataError> {
-        let mut founding = ClusterState::founded(self.new_cluster_id.clone());
-        founding.feature_level = self.new_feature_level;
+        let founding = ClusterState::founded_at(self.new_cluster_id.clone(), self.new_feature_level);
         RaftStorage::open(volume, self.snapshot_retain, self.may_found.then_some(&founding), &self.at_rest)
     }
 
@@ -64,7 +64,7 @@ impl MetadataOptions {
             snapshot_threshold: self.snapshot_threshold,
             controller: ControllerOptions {
                 session_timeout: self.session_timeout,
-                voters_max: self.voters_max,
+                voters: self.voters,
                 unclean_elections: self.unclean_elections,
             },
             seed: self.seed,

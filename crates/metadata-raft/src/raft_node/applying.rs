@@ -160,7 +160,7 @@ impl RaftNode {
 
 fn kind_of(change: &MembershipChange) -> ConfChangeType {
     match change {
-        MembershipChange::Add { .. } => ConfChangeType::AddLearnerNode,
+        MembershipChange::Add { .. } | MembershipChange::Demote(_) => ConfChangeType::AddLearnerNode,
         MembershipChange::Promote(_) => ConfChangeType::AddNode,
         MembershipChange::Remove(_) => ConfChangeType::RemoveNode,
     }

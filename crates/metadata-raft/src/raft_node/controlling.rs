@@ -109,11 +109,13 @@ impl RaftNode {
             let matched = progress.get(id.get()).map_or(0, |progress| progress.matched);
             matched > 0 && matched.saturating_add(CAUGHT_UP_ENTRIES) >= committed
         };
-        let duties = self.controller.due(self.now, self.applied, &self.state.read(), has_caught_up);
+        let Some(own) = RaftId::new(self.id()) else { return Ok(()) };
+        let duties = self.controller.due(self.now, self.applied, &self.state.read(), own, has_caught_up);
         for duty in duties {
             match duty {
                 Duty::Propose(command) => self.propose_for(encode_command(command), None)?,
                 Duty::Change(change) => self.propose_change(&change)?,
+                Duty::Resign => self.resign(),
             }
         }
         Ok(())

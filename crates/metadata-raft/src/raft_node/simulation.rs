@@ -151,6 +151,8 @@ impl World {
             self.run_until("all servers have joined", |world| world.is_member(number));
         }
         self.run_until("all servers serve", |world| world.is_settled(servers));
+        let knows_voters = |world: &Self, number| world.state_of(number).nodes == world.state_of(1).nodes;
+        self.run_until("all servers know the voters", |world| (2..=servers).all(|number| knows_voters(world, number)));
     }
 
     pub(crate) fn found(&mut self) {
@@ -185,7 +187,7 @@ impl World {
             snapshot_threshold: self.snapshot_threshold,
             controller: ControllerOptions {
                 session_timeout: Duration::from_secs(2),
-                voters_max: self.voters_max,
+                voters: crate::VoterSettings { wanted: None, max: Some(self.voters_max).filter(|count| *count > 0) },
                 unclean_elections: false,
             },
             seed: mixed(number),
@@ -424,7 +426,7 @@ impl World {
             return;
         }
         let Some(incarnation) = known else { return };
-        let beat = Heartbeat { life: life(&number.to_string(), incarnation.get()), applied };
+        let beat = Heartbeat { life: life(&number.to_string(), incarnation.get()), applied, disk: None };
         let answer = self.servers.get_mut(&controller).unwrap().node.as_mut().unwrap().on_heartbeat(&beat);
         if answer == HeartbeatAnswer::Superseded {
             // The registration was lost.

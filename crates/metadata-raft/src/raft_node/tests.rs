@@ -103,6 +103,7 @@ fn a_controller_without_a_majority_promises_nothing_and_agrees_on_nothing() {
     let beat = crate::Heartbeat {
         life: life(&first.to_string(), incarnation.get()),
         applied: crate::LogIndex::new(incarnation.get()),
+        disk: None,
     };
     let node = world.servers.get_mut(&first).unwrap().node.as_mut().unwrap();
     assert_eq!(node.on_heartbeat(&beat), crate::HeartbeatAnswer::NotController);

@@ -1,7 +1,6 @@
-//! The brokers of the cluster and how many partitions each keeps and leads. Module `placement` decides where
+//! The brokers of the cluster and how many partitions each keeps and leads. Module `planner` decides where
 //! partitions go.
 
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::num::NonZero;
 use std::time::Duration;
@@ -10,8 +9,17 @@ use liftbridge_types::{BrokerId, BrokerIncarnation, HostPort};
 
 use crate::command::BrokerLife;
 use crate::node_id::RaftId;
-use crate::placement::Load;
-use crate::state::Partition;
+use crate::state::replica_index::ReplicaIndex;
+use crate::state::{Disk, DiskSpeed, Partition};
+
+/// How many partitions a broker keeps and leads, without paused ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Load {
+    /// Partitions it has a replica of.
+    pub hosted: u32,
+    /// Partitions it leads.
+    pub led: u32,
+}
 
 /// One broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +55,15 @@ pub struct Broker {
     pub is_stopping: bool,
     /// How many partitions it keeps and leads, without paused ones.
     pub load: Load,
+    /// What is known about its disk.
+    pub disk: Disk,
+}
+
+impl Broker {
+    /// Whether a replica may move to it now.
+    pub fn takes_replicas(&self) -> bool {
+        !self.fenced && !self.drained && self.disk.takes_replicas()
+    }
 }
 
 /// Every broker, by id.
@@ -55,6 +72,7 @@ pub struct Broker {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Brokers {
     by_id: BTreeMap<BrokerId, Broker>,
+    pub(crate) replicas: ReplicaIndex,
 }
 
 impl Brokers {
@@ -78,16 +96,6 @@ impl Brokers {
         self.get(&life.id).filter(|broker| broker.incarnation == life.incarnation)
     }
 
-    /// Whether the committed metadata rules out that the broker is in sync in this incarnation, because it is fenced
-    /// or has started again since. False for an incarnation that this server does not know yet.
-    pub fn is_unfit(&self, life: &BrokerLife) -> bool {
-        self.get(&life.id).is_some_and(|broker| match broker.incarnation.cmp(&life.incarnation) {
-            Ordering::Greater => true,
-            Ordering::Equal => broker.fenced,
-            Ordering::Less => false,
-        })
-    }
-
     /// Whether the broker exists and sends heartbeats.
     pub fn is_serving(&self, id: &BrokerId) -> bool {
         self.get(id).is_some_and(|broker| !broker.fenced)
@@ -95,7 +103,9 @@ impl Brokers {
 
     /// Whether the broker should lead only partitions that no other broker can lead.
     pub(crate) fn is_spared(&self, id: &BrokerId) -> bool {
-        self.get(id).is_some_and(|broker| broker.is_in_maintenance || broker.is_stopping)
+        self.get(id).is_some_and(|broker| {
+            broker.is_in_maintenance || broker.is_stopping || broker.disk.speed != DiskSpeed::Normal
+        })
     }
 
     /// How many partitions a broker leads.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use liftbridge_types::{PartitionId, SettingOverrides, StreamId, StreamName, Subject, Timestamp, internal_streams};
 
-use crate::command::ReplicaCount;
+use crate::command::{PartitionName, ReplicaCount};
 use crate::state::Partition;
 
 /// The committed metadata of one stream.
@@ -55,6 +55,11 @@ impl Stream {
     /// The partition with this number.
     pub fn partition(&self, id: PartitionId) -> Option<&Partition> {
         self.partitions.get(position(id))
+    }
+
+    /// The name by which commands refer to one of its partitions.
+    pub fn name_of(&self, partition: PartitionId) -> PartitionName {
+        PartitionName { stream: self.name.clone(), stream_id: self.id, partition }
     }
 
     /// Every partition with its number, ascending.

@@ -40,6 +40,7 @@ impl Turn<'_> {
             && replica.role.leader_epoch() == Some(assignment.leader_epoch)
             && replica.role.leads() == (role == Role::Leader);
         if goes_on {
+            replica.step_leader(Event::Impaired(context.server.impairments()));
             replica.step_leader(assigned);
             let is_new = |life: &&BrokerLife| before.replicas.iter().all(|known| known.id != life.id);
             replica.tell_links(assignment.replicas.iter().filter(is_new));
@@ -108,7 +109,8 @@ impl Turn<'_> {
         if assignment.replicas.len() == 1 {
             return;
         }
-        tracing::info!(stream = %self.context.route.stream, partition = %self.context.route.partition, leads,
+        // The broker logs one summary for all partitions of a metadata entry.
+        tracing::debug!(stream = %self.context.route.stream, partition = %self.context.route.partition, leads,
             leader = assignment.leader.as_ref().map(tracing::field::display),
             leader_epoch = %assignment.leader_epoch, "partition changes hands");
         if leads {
@@ -116,6 +118,7 @@ impl Turn<'_> {
                 replica.step_leader(Event::Lapsed);
             }
             replica.tell_links(assignment.replicas.iter());
+            replica.step_leader(Event::Impaired(self.context.server.impairments()));
         }
         replica.report_damage();
         self.plan_tick();

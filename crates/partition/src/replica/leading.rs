@@ -9,6 +9,7 @@ use liftbridge_replication::{Body, BrokerLife, Effect, Event, Leader, Message};
 use liftbridge_types::{BrokerId, Offset, Timestamp};
 
 use crate::errors::PublishError;
+use crate::move_throttle::{Allowance, NewReplica, ReadPush};
 use crate::replica::metadata_change::MetadataChange;
 use crate::state::{LogFailed, OpenLog, refusal_for, stable_end};
 use crate::turn::PeerEvent;
@@ -80,8 +81,8 @@ impl Leading<'_> {
                     Event::Received { from, message }
                 }
                 PeerEvent::Link { to, is_up } => Event::Link { to, up: is_up },
-                // `pass_time` has handled this.
-                PeerEvent::Session => continue,
+                // `pass_time` has handled the lease.
+                PeerEvent::Session => Event::Impaired(self.open.context.server.impairments()),
                 PeerEvent::InSyncRefused { epoch } => Event::InSyncRefused { epoch },
                 PeerEvent::Damage { offsets } => {
                     self.on_damage_found(offsets);
@@ -104,8 +105,27 @@ impl Leading<'_> {
 
     /// Reads the records that a follower lacks and sends them. Returns how far that went.
     pub(crate) fn push(&mut self, to: BrokerId, start: Offset, bytes_max: usize) -> Event {
-        let wanted = start..self.open.log.log_end();
-        let mut batches = self.read(wanted, bytes_max.min(APPEND_BYTES_TARGET));
+        let bytes_max = bytes_max.min(APPEND_BYTES_TARGET);
+        let batches = if self.leader.depends_on(&to) {
+            self.read_continuing(start, bytes_max)
+        } else {
+            match self.read_throttled(&to, start, bytes_max) {
+                Ok(batches) => batches,
+                Err(until) => return Event::PushDeferred { to, until },
+            }
+        };
+        let Some(end) = batches.last().map(|batch| batch.header().end_offset()) else {
+            return Event::Pushed { to, end: start, bytes: 0 };
+        };
+        let bytes = batches.iter().map(|batch| batch.bytes().len()).sum();
+        let batches = batches.iter().map(|batch| batch.bytes().clone()).collect();
+        self.send(&to, self.leader.append_message(start, batches));
+        Event::Pushed { to, end, bytes }
+    }
+
+    /// Reads the batches that continue a log which ends at `start`. Returns none if they cannot be read.
+    fn read_continuing(&mut self, start: Offset, bytes_max: usize) -> Vec<Batch> {
+        let mut batches = self.read(start..self.open.log.log_end(), bytes_max);
         // Each replica compacts its own log. So the records that the follower lacks may begin in the middle of a
         // batch of this log.
         if let Some(first) = batches.first_mut()
@@ -115,13 +135,33 @@ impl Leading<'_> {
         }
         // There must be no gap: a follower only accepts records that continue its log.
         let continues = batches.first().is_some_and(|batch| batch.header().base_offset == start);
-        let Some(end) = batches.last().map(|batch| batch.header().end_offset()).filter(|_| continues) else {
-            return Event::Pushed { to, end: start, bytes: 0 };
+        if continues { batches } else { Vec::new() }
+    }
+
+    /// The same within the limit of moves, if a move is adding the follower. The error says when to try again.
+    fn read_throttled(&mut self, to: &BrokerId, start: Offset, bytes_max: usize) -> Result<Vec<Batch>, Duration> {
+        let context = &self.open.context;
+        let replica = NewReplica { stream: context.stream_id, partition: context.route.partition, server: to.clone() };
+        let log_bytes = self.open.log.size_bytes();
+        let now = context.server.clock.elapsed();
+        let allowed_bytes = match context.server.move_throttle.lock().allowance(&replica, log_bytes, now) {
+            Allowance::Unlimited => usize::MAX,
+            Allowance::Bytes(bytes) => usize::try_from(bytes).unwrap_or(usize::MAX),
+            Allowance::WaitUntil(until) => return Err(until),
         };
-        let bytes = batches.iter().map(|batch| batch.bytes().len()).sum();
-        let batches = batches.iter().map(|batch| batch.bytes().clone()).collect();
-        self.send(&to, self.leader.append_message(start, batches));
-        Event::Pushed { to, end, bytes }
+        let mut batches = self.read_continuing(start, bytes_max.min(allowed_bytes));
+        let mut bytes: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
+        // A read may return a little more than it was asked for.
+        while bytes > allowed_bytes && batches.len() > 1 {
+            bytes -= batches.pop().map_or(0, |batch| batch.bytes().len());
+        }
+        let push = ReadPush {
+            bytes: bytes as u64,
+            first_batch_bytes: batches.first().map_or(0, |batch| batch.bytes().len() as u64),
+            reaches_log_end: batches.last().is_some_and(|last| last.header().end_offset() >= self.open.log.log_end()),
+        };
+        self.open.context.server.move_throttle.lock().pay(&replica, push, now)?;
+        Ok(batches)
     }
 
     /// Reads the records that a follower found damaged, or the first part of them, and sends them.

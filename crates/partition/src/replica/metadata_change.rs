@@ -44,6 +44,13 @@ pub enum MetadataChange {
     },
 }
 
+impl MetadataChange {
+    /// If this is a change of the in-sync replicas: the version of the partition that it follows.
+    pub fn in_sync_epoch(&self) -> Option<PartitionEpoch> {
+        if let Self::ChangeInSync(change) = self { Some(change.epoch) } else { None }
+    }
+}
+
 /// A metadata change and the partition that asks for it.
 #[derive(Clone, Debug)]
 pub struct MetadataRequest {
@@ -53,4 +60,7 @@ pub struct MetadataRequest {
     pub stream: StreamId,
     /// The change.
     pub change: MetadataChange,
+    /// How many waiting requests with the same [`MetadataChange::in_sync_epoch`] it has replaced. A leader counts its
+    /// unanswered requests, so it needs a refusal for each of these too.
+    pub replaced_count: u32,
 }

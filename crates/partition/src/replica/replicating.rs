@@ -143,7 +143,9 @@ impl Turn<'_> {
 
     /// Does the work of a tick.
     pub(crate) fn tick(&mut self) {
-        self.core.schedule.tick_at = None;
+        // The reminder for a tick still comes after an earlier tick has replaced it. If it made another reminder for
+        // the planned tick, they would multiply for as long as the leader needs ticks.
+        self.core.schedule.tick_at.take_if(|planned| *planned <= self.context.server.clock.elapsed());
         self.maybe_open_again(&Until::Resources);
         self.hand_on_again();
         self.note_doubt_again();

@@ -10,13 +10,12 @@ use liftbridge_commitlog::Volume;
 use liftbridge_replication::{Assignment, BrokerLife, InSyncChange};
 use liftbridge_types::{BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionEpoch};
 use parking_lot::Mutex;
-use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::host_config::HostConfig;
 use crate::links::{PartitionLinks, PartitionMessage};
 use crate::partition::Partition;
 use crate::partition_spec::PartitionSpec;
-use crate::replica::{MetadataChange, MetadataRequest};
+use crate::replica::{MetadataChange, MetadataRequests};
 use crate::testing::{Node, PartitionTesting, spec};
 use crate::turn::PeerEvent;
 
@@ -56,7 +55,7 @@ pub(crate) struct Replicas {
     volumes: Vec<Arc<dyn Volume>>,
     nodes: Vec<Node>,
     partitions: Vec<Option<Arc<Partition>>>,
-    requests: Vec<UnboundedReceiver<MetadataRequest>>,
+    requests: Vec<MetadataRequests>,
     network: Arc<Network>,
     /// The index of the controller's last decision.
     index: u64,
@@ -113,11 +112,7 @@ impl Replicas {
         self.requests.push(requests);
     }
 
-    fn open(
-        &self,
-        number: usize,
-        volume: Arc<dyn Volume>,
-    ) -> (Node, Arc<Partition>, UnboundedReceiver<MetadataRequest>) {
+    fn open(&self, number: usize, volume: Arc<dyn Volume>) -> (Node, Arc<Partition>, MetadataRequests) {
         let mut spec = spec(0);
         spec.broker_id = broker(number);
         spec.incarnation = Some(self.incarnations[number]);
@@ -254,7 +249,7 @@ impl Replicas {
 
     /// The metadata changes that a replica has asked for since the last call.
     pub(crate) fn requests_of(&mut self, number: usize) -> Vec<MetadataChange> {
-        std::iter::from_fn(|| self.requests[number].try_recv().ok()).map(|request| request.change).collect()
+        self.requests[number].take(usize::MAX).into_iter().map(|request| request.change).collect()
     }
 
     /// The last set of in-sync replicas, by number, that a leader has asked for since the last call.

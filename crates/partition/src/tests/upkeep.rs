@@ -236,7 +236,7 @@ async fn a_partition_without_publishers_asks_to_be_paused_if_its_stream_is_set_t
     let node = Node::in_memory();
     let mut requests = node.host.take_requests().unwrap();
     let mut pauses_requested = || {
-        let request = std::iter::from_fn(|| requests.try_recv().ok()).map(|request| request.change);
+        let request = requests.take(usize::MAX).into_iter().map(|request| request.change);
         request.inspect(|change| assert!(matches!(change, MetadataChange::Pause { .. }), "{change:?}")).count()
     };
     let mut settings = StreamSettings::default();

@@ -49,7 +49,8 @@ pub enum PeerEvent {
         /// Whether messages get through from now on.
         is_up: bool,
     },
-    /// The session with the controller lapsed or was renewed. The lease says which.
+    /// This broker's session with the controller lapsed or was renewed, or the controller has learned of other
+    /// impairments from the brokers' sessions. The host has the present state of both.
     Session,
     /// A change of the in-sync replicas that this partition asked for will certainly never be committed.
     InSyncRefused {

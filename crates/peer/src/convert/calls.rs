@@ -2,8 +2,8 @@
 
 use liftbridge_auth::Owner;
 use liftbridge_broker::{
-    BrokerLife, Heartbeat, HeartbeatAnswer, Join, JoinAnswer, LogIndex, PartitionExtent, PositionCorrection,
-    ProposeAnswer, Rejection, StoredPosition, UnreadPartitions,
+    BrokerLife, Disk, DiskSpace, DiskSpeed, Heartbeat, HeartbeatAnswer, Join, JoinAnswer, LogIndex, PartitionExtent,
+    PositionCorrection, ProposeAnswer, Rejection, StoredPosition, UnreadPartitions,
 };
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::correct_position_answer::Answer as WirePosition;
@@ -80,6 +80,13 @@ pub(crate) fn wire_heartbeat(heartbeat: &Heartbeat) -> v1::HeartbeatRequest {
         broker_id: heartbeat.life.id.as_str().to_owned(),
         incarnation: heartbeat.life.incarnation.get(),
         applied: heartbeat.applied.get(),
+        disk: heartbeat.disk.map(|disk| v1::HeartbeatDisk {
+            is_slow: disk.speed == DiskSpeed::Slow,
+            is_hung: disk.speed == DiskSpeed::Hung,
+            is_full: disk.is_full,
+            capacity_bytes: disk.space.map(|space| space.capacity_bytes),
+            used_bytes: disk.space.map(|space| space.used_bytes),
+        }),
     }
 }
 
@@ -88,7 +95,19 @@ pub(crate) fn heartbeat(from: &BrokerId, wire: &v1::HeartbeatRequest) -> Result<
     Ok(Heartbeat {
         life: BrokerLife { id: own(from, &wire.broker_id)?, incarnation: BrokerIncarnation::new(wire.incarnation) },
         applied: LogIndex::new(wire.applied),
+        disk: wire.disk.as_ref().map(disk),
     })
+}
+
+fn disk(wire: &v1::HeartbeatDisk) -> Disk {
+    let speed = match wire {
+        v1::HeartbeatDisk { is_hung: true, .. } => DiskSpeed::Hung,
+        v1::HeartbeatDisk { is_slow: true, .. } => DiskSpeed::Slow,
+        _ => DiskSpeed::Normal,
+    };
+    let figures = wire.capacity_bytes.zip(wire.used_bytes);
+    let space = figures.map(|(capacity_bytes, used_bytes)| DiskSpace { capacity_bytes, used_bytes });
+    Disk { speed, is_full: wire.is_full, space }
 }
 
 /// The wire form of the answer to a heartbeat.
@@ -254,7 +273,12 @@ mod tests {
             assert_eq!(join(&id("b"), wire_join(sent)), Err(Malformed { field: "broker_id" }));
         }
         let life = BrokerLife { id: id("a"), incarnation: BrokerIncarnation::new(4) };
-        let sent = Heartbeat { life, applied: LogIndex::new(5) };
+        let sent = Heartbeat { life, applied: LogIndex::new(5), disk: None };
+        let space = Some(DiskSpace { capacity_bytes: 9, used_bytes: 0 });
+        for (speed, space) in [(DiskSpeed::Normal, space), (DiskSpeed::Slow, None), (DiskSpeed::Hung, space)] {
+            let sent = Heartbeat { disk: Some(Disk { speed, is_full: space.is_none(), space }), ..sent.clone() };
+            assert_eq!(heartbeat(&id("a"), &wire_heartbeat(&sent)), Ok(sent));
+        }
         assert_eq!(heartbeat(&id("a"), &wire_heartbeat(&sent)), Ok(sent.clone()));
         assert_eq!(heartbeat(&id("b"), &wire_heartbeat(&sent)), Err(Malformed { field: "broker_id" }));
     }

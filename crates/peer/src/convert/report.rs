@@ -6,12 +6,13 @@ use liftbridge_broker::calls::{
     AskCommitted, AskReport, Committed, MessageTimes, OldestMessage, OldestTimes, ReadPosition,
 };
 use liftbridge_broker::{
-    CommittedOffsets, GroupLag, GroupName, GroupPartition, KafkaGroupSize, KeptGroup, LogIndex, MemberView,
-    PartitionUse, RaftProgress, ReportTopic, ServerReport, ShownSetting, StreamDetails, StreamUse, TrafficRates,
+    CommittedOffsets, CopyRates, GroupLag, GroupName, GroupPartition, KafkaGroupSize, KeptGroup, LogIndex, MemberView,
+    MoveTraffic, NewReplica, PartitionUse, RaftProgress, ReportTopic, ServerReport, ShownSetting, StreamDetails,
+    StreamUse, TrafficRates,
 };
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::report_request::Topic;
-use liftbridge_types::{BrokerIncarnation, Offset, PartitionId, StreamId, StreamName, Timestamp};
+use liftbridge_types::{BrokerId, BrokerIncarnation, Offset, PartitionId, StreamId, StreamName, Timestamp};
 
 fn wire_asked((stream, partition): (StreamId, PartitionId)) -> v1::AskedPartition {
     v1::AskedPartition { stream_id: stream.get(), partition: partition.get() }
@@ -100,7 +101,8 @@ pub(crate) fn committed(wire: v1::CommittedAnswer) -> Committed {
 }
 
 pub(crate) fn wire_report_request(AskReport { topic, index }: AskReport) -> v1::ReportRequest {
-    let with_use = !matches!(topic, ReportTopic::Server | ReportTopic::Settings);
+    let with_use =
+        !matches!(topic, ReportTopic::Server | ReportTopic::Settings | ReportTopic::Sizes | ReportTopic::Moves);
     let topic = match topic {
         ReportTopic::Server | ReportTopic::Streams => None,
         ReportTopic::Stream(id) => Some(Topic::StreamId(id.get())),
@@ -108,6 +110,8 @@ pub(crate) fn wire_report_request(AskReport { topic, index }: AskReport) -> v1::
         ReportTopic::Group(GroupName { id, is_kafka: false }) => Some(Topic::OwnGroup(id)),
         ReportTopic::Group(GroupName { id, is_kafka: true }) => Some(Topic::KafkaGroup(id)),
         ReportTopic::Settings => Some(Topic::Settings(true)),
+        ReportTopic::Sizes => Some(Topic::Sizes(true)),
+        ReportTopic::Moves => Some(Topic::Moves(true)),
     };
     v1::ReportRequest { with_use, topic, index: index.get() }
 }
@@ -121,6 +125,8 @@ pub(crate) fn report_request(v1::ReportRequest { with_use, topic, index }: v1::R
         Some(Topic::OwnGroup(id)) => ReportTopic::Group(GroupName { id, is_kafka: false }),
         Some(Topic::KafkaGroup(id)) => ReportTopic::Group(GroupName { id, is_kafka: true }),
         Some(Topic::Settings(_)) => ReportTopic::Settings,
+        Some(Topic::Sizes(_)) => ReportTopic::Sizes,
+        Some(Topic::Moves(_)) => ReportTopic::Moves,
     };
     AskReport { topic, index: LogIndex::new(index) }
 }
@@ -143,6 +149,7 @@ pub(crate) fn wire_report(report: ServerReport) -> v1::ServerReport {
         member_count: u32::try_from(member_count).unwrap_or(u32::MAX),
     };
     let setting = |ShownSetting { name, value, source }| v1::ShownSetting { name, value, source };
+    let replica_size = |(partition, bytes)| v1::ReportedSize { partition: Some(wire_asked(partition)), bytes };
     v1::ServerReport {
         release: report.release,
         revision: report.revision,
@@ -165,6 +172,8 @@ pub(crate) fn wire_report(report: ServerReport) -> v1::ServerReport {
         stream: report.stream.map(wire_details),
         group: report.group.map(wire_group),
         settings: report.settings.into_iter().map(setting).collect(),
+        sizes: report.sizes.into_iter().map(replica_size).collect(),
+        move_traffic: Some(wire_move_traffic(report.move_traffic)),
     }
 }
 
@@ -203,7 +212,28 @@ pub(crate) fn report(wire: v1::ServerReport) -> ServerReport {
         stream: wire.stream.map(details),
         group: wire.group.map(group),
         settings: wire.settings.into_iter().map(setting).collect(),
+        sizes: wire.sizes.into_iter().filter_map(|size| Some((asked(size.partition?)?, size.bytes))).collect(),
+        move_traffic: wire.move_traffic.map(move_traffic).unwrap_or_default(),
     }
+}
+
+fn wire_move_traffic(MoveTraffic { bytes_per_second, is_throttled, copies }: MoveTraffic) -> v1::ReportedMoveTraffic {
+    let copies = copies.into_iter().map(|(replica, rates)| v1::ReportedCopy {
+        partition: Some(wire_asked((replica.stream, replica.partition))),
+        server: replica.server.to_string(),
+        sent_bytes_per_second: rates.sent,
+        written_bytes_per_second: rates.written,
+    });
+    v1::ReportedMoveTraffic { bytes_per_second, is_throttled, copies: copies.collect() }
+}
+
+fn move_traffic(wire: v1::ReportedMoveTraffic) -> MoveTraffic {
+    let copies = wire.copies.into_iter().filter_map(|copy| {
+        let (stream, partition) = asked(copy.partition?)?;
+        let replica = NewReplica { stream, partition, server: BrokerId::new(&copy.server).ok()? };
+        Some((replica, CopyRates { sent: copy.sent_bytes_per_second, written: copy.written_bytes_per_second }))
+    });
+    MoveTraffic { bytes_per_second: wire.bytes_per_second, is_throttled: wire.is_throttled, copies: copies.collect() }
 }
 
 fn wire_lag(lag: GroupLag) -> v1::ReportedLag {

@@ -41,7 +41,7 @@ async fn calls_are_answered() {
     let posing = JoinAnswer::Refused { reason: "`broker_id` is missing or makes no sense".to_owned() };
     assert_eq!(a.peers.join(&b.address(), join("c")).await, Ok(posing));
     let life = BrokerLife { id: id("a"), incarnation: BrokerIncarnation::new(1) };
-    let beat = Heartbeat { life, applied: LogIndex::new(1) };
+    let beat = Heartbeat { life, applied: LogIndex::new(1), disk: None };
     assert_eq!(a.ask(beat).await, Ok(HeartbeatAnswer::Alive));
     let remove = Command::RemoveBroker(liftbridge_broker::RemoveBroker { id: id("c"), forced: false });
     let proposed = a.ask(Propose { command: remove, timeout: Duration::from_secs(20) }).await;

@@ -8,6 +8,8 @@
 //!   lie above everything committed by then (Kafka, KAFKA-7128).
 //! - A replica joins in the incarnation in which the leader heard from it. If its broker has restarted without
 //!   its data since, the controller refuses the change (KIP-903).
+//! - The leader does not ask for a replica whose broker is fenced, or whose disk hangs.
+//! - A replica with a slow or hung disk leaves at once and stays out, as long as enough others are in sync.
 //! - The request also names the replicas that reported damaged records, so that they do not count as eligible
 //!   to lead.
 //! - While the controller has not answered a change, both the old and the new set decide what is committed,
@@ -22,11 +24,21 @@ use liftbridge_types::{BrokerId, Timestamp};
 use super::Leader;
 use crate::assignment::{Assignment, BrokerLife};
 use crate::effect::{Effect, InSyncChange};
+use crate::impairment::{Impairment, Impairments};
 
 /// How long the leader waits for the controller's answer before it asks again.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// A slow disk still keeps a copy. So it stays in sync if the leader would have the only one, whatever the minimum is.
+const COPIES_WITHOUT_SLOW_MIN: usize = 2;
 
 impl Leader {
+    pub(super) fn on_impaired(&mut self, impairments: Impairments, effects: &mut Vec<Effect>) {
+        let before = std::mem::replace(&mut self.impairments, impairments);
+        if before != self.impairments {
+            self.maybe_propose_in_sync(effects);
+        }
+    }
+
     /// The controller has agreed on another version of the partition, within this leadership.
     pub(super) fn on_assigned(&mut self, now: Timestamp, assignment: Assignment, effects: &mut Vec<Effect>) {
         if !self.replicas.agree(assignment, self.elapsed) {
@@ -82,10 +94,34 @@ impl Leader {
         let (log_end, now, lag_max) = (self.log_end(), self.elapsed, self.options.lag_max);
         let followers = self.replicas.followers().iter().filter(|follower| match assignment.is_in_sync(&follower.id) {
             true => !follower.is_lagging(log_end, now, lag_max),
-            false => follower.is_eligible(needed),
+            false => follower.is_eligible(needed) && self.may_join(&follower.id),
         });
         let me = self.replicas.me().clone();
-        std::iter::once(me).chain(followers.map(|follower| self.replicas.life_of(&follower.id))).collect()
+        let mut wanted =
+            std::iter::once(me).chain(followers.map(|follower| self.replicas.life_of(&follower.id))).collect();
+        let minimum = assignment.minimum_for_all();
+        self.leave_out(&mut wanted, Impairment::HungDisk, minimum);
+        // Commits wait for the leader's own disk in any case.
+        if !self.impairments.contains_key(&self.replicas.me().id) {
+            self.leave_out(&mut wanted, Impairment::SlowDisk, minimum.max(COPIES_WITHOUT_SLOW_MIN));
+        }
+        wanted
+    }
+
+    fn may_join(&self, id: &BrokerId) -> bool {
+        !matches!(self.impairments.get(id), Some(Impairment::Fenced | Impairment::HungDisk))
+    }
+
+    /// Removes followers with this impairment while more than `minimum` replicas are left. Those that are in sync go
+    /// last, so that two of them do not take turns.
+    fn leave_out(&self, wanted: &mut Vec<BrokerLife>, impairment: Impairment, minimum: usize) {
+        let has_it = |id: &BrokerId| self.impairments.get(id) == Some(&impairment) && *id != self.replicas.me().id;
+        while wanted.len() > minimum {
+            let impaired = wanted.iter().enumerate().filter(|(_, life)| has_it(&life.id));
+            let first = impaired.min_by_key(|(_, life)| self.replicas.assignment().is_in_sync(&life.id));
+            let Some((at, _)) = first else { return };
+            wanted.remove(at);
+        }
     }
 
     /// The followers that have damaged records.

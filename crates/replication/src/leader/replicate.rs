@@ -34,6 +34,12 @@ impl Leader {
         Message::new(self.leader_epoch(), body)
     }
 
+    /// Whether commits may wait for this follower: it is in sync, is proposed as in sync, or has every committed
+    /// record. The driver must not defer pushes to it.
+    pub fn depends_on(&self, follower: &BrokerId) -> bool {
+        self.replicas.assignment().has_all(follower) || self.replicas.is_proposed(follower)
+    }
+
     pub(super) fn on_tick(&mut self, now: Timestamp, elapsed: Duration, effects: &mut Vec<Effect>) {
         self.elapsed = self.elapsed.max(elapsed);
         if !self.leading || self.replicas.followers().is_empty() {
@@ -44,6 +50,7 @@ impl Leader {
             self.maybe_commit(now, effects);
         }
         self.speak(effects);
+        self.resume_pushes(effects);
         self.maybe_propose_in_sync(effects);
     }
 
@@ -112,6 +119,20 @@ impl Leader {
             follower.on_pushed(end, bytes, high_watermark, now);
             self.push_to(to, effects);
         }
+    }
+
+    pub(super) fn on_push_deferred(&mut self, to: &BrokerId, until: Duration) {
+        if let Some(follower) = self.replicas.follower_mut(to) {
+            follower.on_push_deferred(until);
+        }
+    }
+
+    /// Asks again for the pushes that the driver has deferred until now.
+    fn resume_pushes(&mut self, effects: &mut Vec<Effect>) {
+        let now = self.elapsed;
+        let followers = self.replicas.followers_mut().iter_mut();
+        let due: Vec<BrokerId> = followers.filter_map(|it| it.end_deferral(now).then(|| it.id.clone())).collect();
+        due.iter().for_each(|to| self.push_to(to, effects));
     }
 
     /// Asks the driver to send each follower the records it lacks, up to the size of the follower's window.

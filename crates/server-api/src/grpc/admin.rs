@@ -282,17 +282,6 @@ impl ApiService {
         Ok(v1::PreferLeaderResponse {})
     }
 
-    async fn on_move_replicas(
-        &self,
-        Call { caller, request }: Call<v1::MoveReplicasRequest>,
-    ) -> Result<v1::MoveReplicasResponse, Status> {
-        let wanted = convert::move_replicas(request.into_inner()).map_err(|error| status::invalid(&error))?;
-        let changed =
-            caller.change(wanted, |it| self.broker.admin().move_replicas(it)).await.map_err(status::refused)?;
-        let moves = changed.map_err(|error| status::move_replicas(&error))?;
-        Ok(v1::MoveReplicasResponse { moves: moves.iter().map(convert::replica_move).collect() })
-    }
-
     async fn on_elect_leader(
         &self,
         Call { caller, request }: Call<v1::ElectLeaderRequest>,

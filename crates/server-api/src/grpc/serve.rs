@@ -10,7 +10,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use liftbridge_auth::TOKEN_ROOM_BYTES;
-use liftbridge_broker::ConnectionId;
+use liftbridge_broker::{Broker, ConnectionId};
 use liftbridge_gate::{Caller, Gate, GateSession, Protocol};
 use liftbridge_listener::{CallExecutor, Connection, Hold, Http2Bounds, Lifetime, PING_INTERVAL, PING_TIME_MAX, Serve};
 use liftbridge_pool::ConnectionPermit;
@@ -73,6 +73,7 @@ const HEALTH_WATCH_PATH: &str = "/grpc.health.v1.Health/Watch";
 /// Serves the API and its health service.
 #[derive(Clone)]
 pub(crate) struct GrpcServer {
+    broker: Broker,
     gate: Gate,
     routes: Routes,
     /// The routes of calls whose messages are FlatBuffers.
@@ -92,6 +93,7 @@ impl GrpcServer {
         alternate_addresses: AlternateAddresses,
     ) -> Self {
         let request_bytes_max = message_bytes_max.saturating_add(MESSAGE_SLACK_BYTES);
+        let broker = service.broker.clone();
         let publishing = service.clone();
         let publish = tower::service_fn(move |request: Request<_>| {
             std::future::ready(Ok(serve_publishing(&publishing, request.map(Body::new), request_bytes_max)))
@@ -121,7 +123,7 @@ impl GrpcServer {
         let router = router.route_service(PUBLISH_ASYNC_PATH, publish.clone()).route_service(APPEND_PATH, publish);
         let router = router.route_service(&SubscribeRoute::path(), subscribe);
         let routes = Routes::from(router.route_service(READ_PATH, read)).prepare();
-        Self { gate, routes, flatbuffers, health, alternate_addresses, connections: Arc::default() }
+        Self { broker, gate, routes, flatbuffers, health, alternate_addresses, connections: Arc::default() }
     }
 
     /// Sets whether the health service reports the server as ready.
@@ -184,7 +186,13 @@ impl Serve for GrpcServer {
         let mut builder = BOUNDS.server(CallExecutor::new(&lifetime.tasks, &calls, gate_session.place()));
         builder.http2().max_header_list_size(TOKEN_ROOM_BYTES.try_into().unwrap_or(u32::MAX));
         let served = builder.serve_connection(TokioIo::new(socket), service);
-        if let Err(error) = flusher.run(lifetime.until_dismissed(&gate_session, &throttle, served, &calls)).await {
+        let end = tokio::select! {
+            biased;
+            end = flusher.run(lifetime.until_dismissed(&gate_session, &throttle, served, &calls)) => end,
+            // Calls that wait for a hung disk would never end. Later connections stay, so that operators can ask.
+            () = self.broker.until_next_out_of_service() => return,
+        };
+        if let Err(error) = end {
             // Clients disconnect all the time, so this is not worth a warning.
             debug!(%error, "connection broke");
         }

@@ -36,6 +36,11 @@ pub(crate) struct Clustering {
     pub(crate) session_timeout: Duration,
     /// `None` = no limit.
     pub(crate) voters_max: Option<usize>,
+    /// `None` = the cluster's default.
+    pub(crate) voters: Option<usize>,
+    pub(crate) disk_timeout: Duration,
+    pub(crate) balancing_delay: Duration,
+    pub(crate) disk_percent_max: u8,
     pub(crate) replica_lag_max: Duration,
     pub(crate) unclean_election: bool,
     /// Whether the cluster's feature level must stay as it is.
@@ -160,6 +165,10 @@ impl Clustering {
             rack: settings.text("clustering.rack"),
             session_timeout,
             voters_max: Some(voters_max).filter(|count| *count > 0),
+            voters: usize::try_from(settings.number("clustering.raft.voters")).ok().filter(|count| *count > 0),
+            disk_timeout: settings.duration("clustering.disk.timeout"),
+            balancing_delay: settings.duration("clustering.balancing.delay"),
+            disk_percent_max: u8::try_from(settings.number("clustering.balancing.disk.percent")).unwrap_or(u8::MAX),
             replica_lag_max: settings.duration("clustering.replica.max.lag.time"),
             unclean_election: settings.flag("unclean.leader.election"),
             holds_feature_level: settings.text("clustering.upgrade.finalize").is_some_and(|when| when == "manual"),

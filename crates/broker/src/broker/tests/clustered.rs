@@ -6,10 +6,12 @@ mod bursts;
 mod failed_syncs;
 mod full_disk;
 mod groups;
+mod move_progress;
 mod moving;
 mod network;
 mod pausing;
 mod reading;
+mod recovery;
 mod subject_subscribers;
 mod without_majority;
 

@@ -1,12 +1,16 @@
 //! What new leaders, new replicas and new incarnations of brokers mean for the replicas on this server.
+//!
+//! One entry can change every partition. So the loops give the thread away in between: heartbeats need it too.
 
 use std::sync::Arc;
 
 use liftbridge_metadata_raft::{ChangedPartitions, Partition as AgreedPartition, ReassignedPartitions, Stream};
 use liftbridge_partition::{Completion, spawn_blocking};
 use liftbridge_types::BrokerId;
+use tokio::task::consume_budget;
 
 use super::alter::alter;
+use super::leader_changes::LeaderChanges;
 use crate::node::Node;
 use crate::own_streams::read_ahead;
 use crate::streams::{LocalPartition, LocalStream, replica_assignment};
@@ -14,10 +18,11 @@ use crate::streams::{LocalPartition, LocalStream, replica_assignment};
 /// Carries out that partitions of one stream have other leaders, replicas or in-sync replicas. Each replica takes its
 /// new role in its next turn. The follower does not wait for that, so a replica that is busy storing does not keep a
 /// thousand others from leading.
-pub(super) async fn reassign(node: &Arc<Node>, reassigned: ReassignedPartitions) {
+pub(super) async fn reassign(node: &Arc<Node>, reassigned: ReassignedPartitions, leader_changes: &mut LeaderChanges) {
     let Some(stream) = node.replicas.streams.get_with_id(&reassigned.name, reassigned.stream) else { return };
     for (id, agreed) in &reassigned.partitions {
         if let Some(partition) = stream.partition(*id) {
+            leader_changes.note(&node.member.id, partition, agreed);
             count_changes(node, partition, agreed);
             drop(place(node, &stream, partition, agreed).await);
         }
@@ -75,6 +80,7 @@ async fn place(
     partition: &Arc<LocalPartition>,
     agreed: &AgreedPartition,
 ) -> Option<Completion> {
+    consume_budget().await;
     if let Some(replica) = partition.former_replica() {
         replica.published_state().show_archived(agreed.archived());
         let taken = replica.set_assignment(node.replicas.assignment(&stream.name, agreed), node.member.incarnation());
@@ -126,11 +132,12 @@ pub(super) async fn renew(node: &Arc<Node>, agreed: &Stream) {
 
 /// A broker has a new incarnation. Replicas that share partitions with it must know which incarnation sends a
 /// message.
-pub(super) fn renew_life(node: &Arc<Node>, id: &BrokerId) {
+pub(super) async fn renew_life(node: &Arc<Node>, id: &BrokerId) {
     let (_, agreed) = node.member.metadata.streams();
     for stream in agreed {
         let Some(here) = node.replicas.streams.get_with_id(&stream.name, stream.id) else { continue };
         for (partition, agreed) in here.partitions.iter().zip(&stream.partitions) {
+            consume_budget().await;
             if let Some(replica) = partition.former_replica().filter(|_| agreed.replicas.contains(id)) {
                 // In the background: no task waits for this, and the assignment itself stays the same.
                 drop(replica.set_assignment(node.replicas.assignment(&stream.name, agreed), node.member.incarnation()));

@@ -1,4 +1,4 @@
-use liftbridge_types::{BrokerId, LeaderEpoch, Offset, PartitionId, SettingOverrides, StreamId, StreamName};
+use liftbridge_types::{LeaderEpoch, Offset, PartitionId, SettingOverrides, StreamId, StreamName};
 
 use crate::apply::testing::Cluster;
 use crate::cluster_event::ClusterEvent;
@@ -68,23 +68,17 @@ fn only_replicas_that_are_heard_of_in_their_present_life_can_be_in_sync_and_the_
 }
 
 #[test]
-fn a_fenced_or_earlier_life_is_unfit_and_one_that_is_not_known_here_yet_is_not() {
+fn the_check_of_a_change_refuses_a_fenced_or_earlier_life() {
     let mut cluster = behind();
-    let before = cluster.in_sync("s", 0, &["1", "2", "3"]);
-    let unfit = |cluster: &Cluster, asked: &ChangeInSync| -> Vec<BrokerId> {
-        let lives = asked.in_sync.iter().filter(|life| cluster.state.brokers.is_unfit(life));
-        lives.map(|life| life.id.clone()).collect()
-    };
-    assert_eq!(unfit(&cluster, &before), []);
-    let earlier = cluster.state.clone();
+    let check = |cluster: &Cluster, asked| cluster.state.check_change(&crate::PartitionChange::InSync(asked));
+    let all = |cluster: &Cluster| cluster.in_sync("s", 0, &["1", "2", "3"]);
+    let refused = Err(Rejection::NotEligible { id: broker("3") });
+    let earlier = all(&cluster).in_sync;
     cluster.done(start(3));
-    let fenced = cluster.in_sync("s", 0, &["1", "2", "3"]);
-    assert_eq!(unfit(&cluster, &before), [broker("3")], "a later life has begun");
-    assert_eq!(unfit(&cluster, &fenced), [broker("3")], "it is fenced");
+    assert_eq!(check(&cluster, all(&cluster)), refused, "it is fenced");
     cluster.unfence("3");
-    assert_eq!(unfit(&cluster, &fenced), []);
-    cluster.state = earlier;
-    assert_eq!(unfit(&cluster, &fenced), [], "it may be agreed on by now");
+    assert_eq!(check(&cluster, ChangeInSync { in_sync: earlier, ..all(&cluster) }), refused, "a later life has begun");
+    assert_eq!(check(&cluster, all(&cluster)), Ok(()));
 }
 
 #[test]

@@ -1,3 +1,5 @@
+use liftbridge_types::BrokerId;
+
 use std::collections::BTreeMap;
 
 use super::*;

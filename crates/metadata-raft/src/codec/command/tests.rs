@@ -4,6 +4,8 @@ use proptest::prelude::*;
 use super::*;
 use crate::command::{AssignReplicas, DrainBroker, SetReplicaCount};
 use crate::command::{MarkInternal, MoveLeader, ReportLoss};
+use crate::command::{MoveSelection, PartitionChange, SetBalancing, SetDisk};
+use crate::state::{Disk, DiskSpace, DiskSpeed, Move, MoveOrigin, MoveReason, MoveStage};
 use crate::test_commands::*;
 
 #[track_caller]
@@ -172,4 +174,42 @@ proptest! {
         bytes[position] = byte;
         let _ = decode_command(&bytes);
     }
+}
+
+#[test]
+fn golden_bytes_of_the_commands_of_level_21() {
+    let partition = partition_name("s", 3, 1);
+    let one = Move {
+        partition: partition.clone(),
+        from: [broker("a")].into(),
+        to: [broker("b")].into(),
+        reason: MoveReason::Drain,
+        stage: MoveStage::Queued,
+        origin: MoveOrigin::Balancer,
+    };
+    check_golden(
+        Command::QueueMoves(vec![one]),
+        b"\x08\x01\x92\x03\x1a\x0a\x18\x0a\x07\x0a\x01s\x10\x03\x18\x01\x12\x01a\x1a\x01b\x22\x05drain\x30\x01",
+    );
+    check_golden(Command::CancelMoves(MoveSelection::All), b"\x08\x01\x9a\x03\x02\x08\x01");
+    check_golden(Command::CancelMoves(MoveSelection::ToBroker(broker("b"))), b"\x08\x01\x9a\x03\x03\x22\x01b");
+    check_golden(
+        Command::SetBalancing(SetBalancing {
+            is_on: Some(false),
+            bytes_per_second: Some(0),
+            moves_per_server: NonZero::new(2),
+        }),
+        b"\x08\x01\xa2\x03\x06\x08\x00\x10\x00\x18\x02",
+    );
+    let disk =
+        Disk { speed: DiskSpeed::Hung, is_full: true, space: Some(DiskSpace { capacity_bytes: 9, used_bytes: 8 }) };
+    check_golden(
+        Command::SetDisk(SetDisk { broker: life("a", 5), disk }),
+        b"\x08\x01\xaa\x03\x11\x0a\x05\x0a\x01a\x10\x05\x12\x08\x08\x02\x10\x01\x18\x09\x20\x08",
+    );
+    let change = MoveLeader { partition, epoch: PartitionEpoch::new(5), to: broker("b"), leaves: false };
+    check_golden(
+        Command::ChangePartitions(vec![PartitionChange::Leader(change)]),
+        b"\x08\x01\xb2\x03\x12\x0a\x10\x12\x0e\x0a\x07\x0a\x01s\x10\x03\x18\x01\x10\x05\x1a\x01b",
+    );
 }

@@ -2,6 +2,7 @@
 
 use super::damage::damaged;
 use super::*;
+use crate::impairment::Impairment::{self, Fenced, HungDisk, SlowDisk};
 
 #[test]
 fn a_follower_that_lags_for_too_long_is_to_go_and_holds_nothing_back_once_that_is_agreed() {
@@ -224,4 +225,47 @@ fn a_follower_that_begins_anew_joins_only_after_it_has_answered_an_append() {
         |effect: &Effect| matches!(effect, Effect::Send { message, .. } if matches!(message.body, Body::Append { .. }));
     assert!(effects.iter().any(is_append), "{effects:?}");
     assert_eq!(asked(&fixture.durable("b", 6)), ["a/1 b/1"]);
+}
+
+fn impair(fixture: &mut Fixture, brokers: &[(&str, Impairment)]) -> Vec<String> {
+    let impairments = brokers.iter().map(|(name, impairment)| (broker(name), *impairment)).collect();
+    asked(&fixture.step(Event::Impaired(std::sync::Arc::new(impairments))))
+}
+
+/// Three in-sync replicas that have the same records.
+fn three(minimum: u32) -> Fixture {
+    let mut fixture = Fixture::of_log(&["a", "b", "c"], Some(minimum), log(&[(10, 0)], 6, 6, 2));
+    for follower in ["b", "c"] {
+        fixture.link(follower, true);
+        fixture.position(follower, 1, Some(10), 6, 6);
+    }
+    fixture
+}
+
+#[test]
+fn a_fenced_or_hung_follower_is_asked_for_only_when_it_is_well_again() {
+    for impairment in [Fenced, HungDisk] {
+        let mut fixture = alone();
+        impair(&mut fixture, &[("b", impairment)]);
+        assert_eq!(asked(&fixture.position("b", 1, Some(10), 6, 6)), [""; 0]);
+        assert_eq!(asked(&fixture.durable("b", 6)), [""; 0]);
+        assert_eq!(asked(&fixture.tick(5)), [""; 0]);
+        assert_eq!(impair(&mut fixture, &[]), ["a/1 b/1"]);
+    }
+}
+
+#[test]
+fn a_slow_follower_stays_out_until_the_minimum_needs_it() {
+    let mut fixture = three(2);
+    assert_eq!(impair(&mut fixture, &[("c", SlowDisk)]), ["a/1 b/1"]);
+    assert_eq!(asked(&fixture.agree(&["a", "b"])), [""; 0]);
+    assert_eq!(impair(&mut fixture, &[("b", SlowDisk), ("c", SlowDisk)]), [""; 0], "they do not take turns");
+    assert_eq!(impair(&mut fixture, &[("b", HungDisk), ("c", SlowDisk)]), ["a/1 c/1"]);
+}
+
+#[test]
+fn slow_disks_cost_neither_the_minimum_nor_the_second_copy() {
+    assert_eq!(impair(&mut three(3), &[("b", SlowDisk), ("c", HungDisk)]), [""; 0]);
+    assert_eq!(impair(&mut three(1), &[("b", SlowDisk), ("c", SlowDisk)]), ["a/1 c/1"]);
+    assert_eq!(impair(&mut three(2), &[("a", SlowDisk), ("b", SlowDisk)]), [""; 0], "the leader is no faster");
 }

@@ -74,6 +74,17 @@ fn a_read_that_does_not_fill_the_window_is_followed_by_another() {
 }
 
 #[test]
+fn a_deferred_push_is_asked_for_again_at_its_time() {
+    let mut fixture = Fixture::pair();
+    fixture.store();
+    let until = Duration::from_secs(2);
+    assert_eq!(fixture.step(Event::PushDeferred { to: broker("b"), until }), []);
+    assert_eq!(fixture.leader.next_tick(), Some(until));
+    assert_eq!(fixture.step(Event::Tick { elapsed: until / 2 }), []);
+    assert_eq!(fixture.step(Event::Tick { elapsed: until }), [push("b", 0, 1000)]);
+}
+
+#[test]
 fn unconfirmed_records_are_taken_for_lost_and_the_follower_is_asked() {
     let mut fixture = Fixture::pair();
     fixture.store();

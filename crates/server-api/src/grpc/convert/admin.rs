@@ -72,6 +72,8 @@ pub(crate) fn replica_move(moved: &ReplicaMove) -> v1::ReplicaMove {
         partition: moved.partition.to_wire(),
         from: moved.from.iter().map(name).collect(),
         to: moved.to.iter().map(name).collect(),
+        reason: moved.reason.name().to_owned(),
+        bytes: moved.bytes,
     }
 }
 
@@ -164,7 +166,9 @@ fn member(described: MemberDescription) -> v1::ClusterMember {
         rack: registration.rack.unwrap_or_default(),
         incarnation: registration.incarnation.get(),
         feature_level_max: registration.feature_level_max,
-        partitions_hosted: registration.hosted_count,
+        // Earlier clients take a drain for impossible if this counts replicas that are moving away.
+        partitions_hosted: registration.staying_count,
+        partitions_kept: registration.is_drained.then_some(registration.hosted_count),
         partitions_led: registration.led_count,
         drained: registration.is_drained,
         ..unregistered

@@ -115,7 +115,33 @@ pub(super) const KEYS: &[Key] = &[
         "Ids of the servers that found the cluster. The one with the smallest id founds it once a majority of them run \
          without data. The others join it by `clustering.join`.",
     ),
+    works(
+        "clustering.balancing.delay",
+        Kind::Duration,
+        "15m",
+        "How long a server must be down before automatic balancing rebuilds its replicas on the others.",
+    ),
+    works(
+        "clustering.balancing.disk.percent",
+        Kind::Integer(10, 100),
+        "85",
+        "Replicas move away from a disk of which more than this percentage is in use.",
+    ),
+    works(
+        "clustering.disk.timeout",
+        Kind::Duration,
+        "5s",
+        "How long a write or sync may take before the disk counts as hung, and other servers take over. 0 = the disk is \
+         not watched.",
+    ),
     works("clustering.raft.max.quorum.size", COUNT, "0", "Most servers that vote on metadata; 0 = no limit."),
+    works(
+        "clustering.raft.voters",
+        COUNT,
+        "0",
+        "Servers that vote on metadata, spread over the racks. 0 = `clustering.raft.max.quorum.size` if that is set; \
+         otherwise 5, or all in a cluster that was founded below feature level 21. Give every server the same value.",
+    ),
     works("clustering.raft.snapshot.retain", Kind::Integer(1, 1000), "2", "Snapshots of the metadata that are kept."),
     works(
         "clustering.raft.snapshot.threshold",

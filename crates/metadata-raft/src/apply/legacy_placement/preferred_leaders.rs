@@ -2,8 +2,8 @@
 
 use liftbridge_types::BrokerId;
 
+use super::stream_counts::StreamCounts;
 use crate::state::Stream;
-use crate::stream_counts::StreamCounts;
 
 /// The number of partitions of a stream for which each broker is the preferred leader, that is, the first replica.
 #[derive(Default)]

@@ -1,0 +1,140 @@
+//! What the metadata says about each move: which copies are missing, and what the move waits for.
+
+use std::fmt;
+
+use liftbridge_metadata_raft::{
+    BalancingHold, ClusterState, DiskSpeed, Move, MoveOrigin, MoveReason, MoveStage, Partition, PartitionName,
+};
+use liftbridge_types::BrokerId;
+
+/// A move with the state of its partition.
+#[derive(Clone, Debug)]
+pub(super) struct AgreedMove {
+    pub(super) job: Move,
+    pub(super) leader: Option<BrokerId>,
+    /// The new replicas that are not in sync yet.
+    pub(super) receivers: Vec<BrokerId>,
+    pub(super) wait: MoveWait,
+}
+
+/// What a move waits for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum MoveWait {
+    Slot,
+    Balancing(BalancingHold),
+    Leader,
+    LostRecords,
+    ServerDown(BrokerId),
+    FullDisk(BrokerId),
+    SlowDisk(BrokerId),
+    Copy(Vec<BrokerId>),
+    PausedCopy(Vec<BrokerId>),
+    /// A replica that stays is out of sync. The old one does not leave before it has caught up.
+    CatchUp(BrokerId),
+    Handover,
+}
+
+impl MoveWait {
+    /// Whether the move goes on without a repair.
+    pub(super) fn ends_by_itself(&self) -> bool {
+        matches!(self, Self::Slot | Self::Copy(_) | Self::PausedCopy(_) | Self::CatchUp(_) | Self::Handover)
+    }
+}
+
+impl fmt::Display for MoveWait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let listed = |ids: &[BrokerId]| ids.iter().map(BrokerId::as_str).collect::<Vec<_>>().join("` and `");
+        match self {
+            Self::Slot => write!(f, "a free slot on its servers"),
+            Self::Balancing(hold) => write!(f, "automatic balancing to go on: {hold}"),
+            Self::Leader => write!(f, "a leader of the partition"),
+            Self::LostRecords => write!(f, "messages that a replica has lost"),
+            Self::ServerDown(id) => write!(f, "`{id}`, which is down"),
+            Self::FullDisk(id) => write!(f, "`{id}`, whose disk is full"),
+            Self::SlowDisk(id) => write!(f, "`{id}`, whose disk is slow"),
+            Self::Copy(ids) => write!(f, "the copy to `{}`", listed(ids)),
+            Self::PausedCopy(ids) => write!(f, "the copy of the paused partition to `{}`", listed(ids)),
+            Self::CatchUp(id) => write!(f, "`{id}`, which keeps its replica and is not in sync"),
+            Self::Handover => write!(f, "the handover of the leadership"),
+        }
+    }
+}
+
+/// All moves, the running ones first.
+pub(super) fn agreed_moves(state: &ClusterState) -> Vec<AgreedMove> {
+    let mut moves = Vec::new();
+    for job in state.moves().iter() {
+        let stream = state.streams().get(job.partition.stream.as_str());
+        let partition = stream.and_then(|stream| stream.partition(job.partition.partition));
+        moves.extend(partition.map(|partition| with_state(state, job.clone(), partition)));
+    }
+    for stream in state.streams().iter() {
+        for (id, partition) in stream.numbered_partitions() {
+            if !partition.leaving.is_empty() && state.moves().get(stream.id, id).is_none() {
+                let name = PartitionName { stream: stream.name.clone(), stream_id: stream.id, partition: id };
+                moves.push(with_state(state, unrecorded_move(state, name, partition), partition));
+            }
+        }
+    }
+    moves.sort_by_key(|agreed| agreed.job.stage == MoveStage::Queued);
+    moves
+}
+
+/// A move that began below the feature level of balancing. The metadata has only its effect on the partition.
+fn unrecorded_move(state: &ClusterState, name: PartitionName, partition: &Partition) -> Move {
+    let newest = partition.joined.iter().map(|(_, epoch)| *epoch).max();
+    let is_new = |id: &BrokerId| {
+        let joined = partition.joined.iter().find(|(of, _)| of == id).filter(|_| !partition.leaving.contains(id));
+        joined.is_some_and(|(_, epoch)| Some(*epoch) == newest || !partition.isr.contains(id))
+    };
+    let is_drain = partition.leaving.iter().any(|id| state.brokers().get(id).is_some_and(|broker| broker.drained));
+    Move {
+        partition: name,
+        from: partition.replicas.iter().filter(|id| !is_new(id)).cloned().collect(),
+        to: partition.staying().cloned().collect(),
+        reason: if is_drain { MoveReason::Drain } else { MoveReason::Requested },
+        origin: MoveOrigin::Operator,
+        stage: MoveStage::Running,
+    }
+}
+
+fn with_state(state: &ClusterState, job: Move, partition: &Partition) -> AgreedMove {
+    let receivers: Vec<BrokerId> = job.arriving().filter(|id| !partition.isr.contains(id)).cloned().collect();
+    let wait = wait_of(state, &job, partition, &receivers);
+    AgreedMove { job, leader: partition.leader.clone(), receivers, wait }
+}
+
+fn wait_of(state: &ClusterState, job: &Move, partition: &Partition, receivers: &[BrokerId]) -> MoveWait {
+    if partition.loss.is_some() {
+        return MoveWait::LostRecords;
+    }
+    let Some(leader) = &partition.leader else { return MoveWait::Leader };
+    if state.brokers().get(leader).is_none_or(|broker| broker.fenced) {
+        return MoveWait::ServerDown(leader.clone());
+    }
+    if let Some(trouble) = receivers.iter().find_map(|id| trouble_of(state, id)) {
+        return trouble;
+    }
+    if job.stage == MoveStage::Queued {
+        let hold = if job.origin == MoveOrigin::Balancer { state.balancing_hold() } else { None };
+        return hold.map_or(MoveWait::Slot, MoveWait::Balancing);
+    }
+    if !receivers.is_empty() {
+        let receivers = receivers.to_vec();
+        return if partition.paused { MoveWait::PausedCopy(receivers) } else { MoveWait::Copy(receivers) };
+    }
+    match job.to.iter().find(|id| !partition.isr.contains(id)) {
+        Some(id) => trouble_of(state, id).unwrap_or_else(|| MoveWait::CatchUp(id.clone())),
+        None => MoveWait::Handover,
+    }
+}
+
+/// What keeps the replicas on a server from getting in sync.
+fn trouble_of(state: &ClusterState, id: &BrokerId) -> Option<MoveWait> {
+    match state.brokers().get(id).filter(|broker| !broker.fenced) {
+        None => Some(MoveWait::ServerDown(id.clone())),
+        Some(broker) if broker.disk.is_full => Some(MoveWait::FullDisk(id.clone())),
+        Some(broker) if broker.disk.speed != DiskSpeed::Normal => Some(MoveWait::SlowDisk(id.clone())),
+        Some(_) => None,
+    }
+}

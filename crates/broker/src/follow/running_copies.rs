@@ -1,0 +1,37 @@
+//! Finds in the metadata which servers copy partitions to which others, and tells the throttle of this server.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use liftbridge_metadata_raft::ClusterState;
+use liftbridge_partition::{AgreedCopies, NewReplica};
+use liftbridge_types::BrokerId;
+
+use crate::node::Node;
+
+impl Node {
+    /// Must be called before the leaders here learn of a new replica, or they would send to it without a limit.
+    pub(crate) fn tell_of_moves(&self) {
+        let agreed = copies_sent_by(&self.member.metadata.state(), &self.member.id);
+        self.replicas.host.set_agreed_copies(agreed);
+    }
+}
+
+fn copies_sent_by(state: &ClusterState, me: &BrokerId) -> AgreedCopies {
+    let mut replicas = Vec::new();
+    let mut senders: BTreeMap<&BrokerId, BTreeSet<&BrokerId>> = BTreeMap::new();
+    for running in state.moves().running() {
+        let name = &running.partition;
+        let stream = state.streams().get(name.stream.as_str());
+        let Some(partition) = stream.and_then(|stream| stream.partition(name.partition)) else { continue };
+        let Some(leader) = &partition.leader else { continue };
+        for server in running.arriving().filter(|id| !partition.isr.contains(id)) {
+            senders.entry(server).or_default().insert(leader);
+            if leader == me {
+                replicas.push(NewReplica { stream: name.stream_id, partition: name.partition, server: server.clone() });
+            }
+        }
+    }
+    senders.retain(|_, leaders| leaders.contains(me));
+    let sender_counts = senders.into_iter().map(|(server, leaders)| (server.clone(), leaders.len() as u64)).collect();
+    AgreedCopies { bytes_per_second: state.balancing().bytes_per_second, replicas, sender_counts }
+}

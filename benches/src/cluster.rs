@@ -14,6 +14,7 @@ use futures_util::future::try_join_all;
 use liftbridge_client::{Client, ClusterMetadata, NewStream, ReplicationFactor};
 use tokio::runtime::Runtime;
 
+pub(crate) use self::catch_up::fill;
 use crate::figures::medians;
 use crate::process::ServerProcess;
 use crate::publish::{Pace, STREAM, publish_from_all};
@@ -66,7 +67,7 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
 }
 
 /// The index of the server with this id. It is found by its port, which no other server has.
-fn number_of(id: &str, metadata: &ClusterMetadata, servers: &[ServerProcess]) -> Result<usize, Failure> {
+pub(crate) fn number_of(id: &str, metadata: &ClusterMetadata, servers: &[ServerProcess]) -> Result<usize, Failure> {
     let port = metadata.brokers.iter().find(|broker| broker.id == id).map(|broker| broker.port);
     let number = servers.iter().position(|server| Some(server.address().port()) == port);
     Ok(number.ok_or_else(|| format!("no server is `{id}`"))?)
@@ -83,7 +84,7 @@ fn busy_while_idle(servers: &[ServerProcess], time: Duration) -> Result<f64, Fai
     Ok(busiest.as_secs_f64() * 1e3 * 10.0 / time.as_secs_f64())
 }
 
-fn start_cluster(directory: &Path) -> Result<Vec<ServerProcess>, Failure> {
+pub(crate) fn start_cluster(directory: &Path) -> Result<Vec<ServerProcess>, Failure> {
     let founder = ServerProcess::member(&directory.join("member-0"), None)?;
     let seed = founder.peer_address()?;
     let mut servers = vec![founder];
@@ -94,7 +95,7 @@ fn start_cluster(directory: &Path) -> Result<Vec<ServerProcess>, Failure> {
 }
 
 /// The clients are not idempotent, so that their messages share batches of the log.
-async fn connect(servers: &[String], replicas: u32) -> Result<Vec<Client>, Failure> {
+pub(crate) async fn connect(servers: &[String], replicas: u32) -> Result<Vec<Client>, Failure> {
     let connecting = (0..PUBLISHERS).map(|_| Client::builder(servers.iter().cloned()).without_idempotence().connect());
     let clients = try_join_all(connecting).await?;
     let Some(client) = clients.first() else { return Err("there are no publishers".into()) };
@@ -103,7 +104,7 @@ async fn connect(servers: &[String], replicas: u32) -> Result<Vec<Client>, Failu
 }
 
 /// Creates a stream and waits until all its replicas are in sync.
-async fn create(client: &Client, name: &str, partitions: u32, replicas: u32) -> Result<(), Failure> {
+pub(crate) async fn create(client: &Client, name: &str, partitions: u32, replicas: u32) -> Result<(), Failure> {
     let stream = NewStream::new(name).partitions(partitions);
     client.create_stream(stream.replication_factor(ReplicationFactor::Count(replicas))).await?;
     let wanted = usize::try_from(replicas)?;

@@ -100,6 +100,13 @@ impl ServerProcess {
         Self::start(command)
     }
 
+    /// Starts a server with these arguments. It writes its log anew into the file `log`.
+    pub(crate) fn logging(data: &Path, log: &Path, arguments: &[String]) -> Result<Self, Failure> {
+        let mut command = command_of(&directory::binaries()?.join("liftbridged"), data, &Options::default()).into_std();
+        command.args(arguments).stderr(fs::File::create(log)?);
+        Self::start(command)
+    }
+
     /// Starts the program that receives a plain copy of files.
     pub(crate) fn file_receiver(file: &Path) -> Result<Self, Failure> {
         let mut command = Command::new(directory::binaries()?.join("file-receiver"));

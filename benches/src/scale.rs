@@ -16,6 +16,12 @@ pub struct Scale {
     pub catch_up_bytes: u64,
     /// Partitions that each of three servers leads when one of them is killed.
     pub led_partitions: u32,
+    /// Partitions of three servers that are all killed. The reference has a tenth of them.
+    pub recovered_partitions: u32,
+    /// Partitions of the cluster that the planner gets.
+    pub planned_partitions: u32,
+    /// How long a throttled move should take.
+    pub move_time: Duration,
     /// How long a round of synced publishes takes.
     pub publish_time: Duration,
     /// Messages per connection in a round.
@@ -43,6 +49,9 @@ impl Scale {
             compacted_bytes: 1024 * 1024 * 1024,
             catch_up_bytes: 1024 * 1024 * 1024,
             led_partitions: 1_000,
+            recovered_partitions: 10_000,
+            planned_partitions: 1_000_000,
+            move_time: Duration::from_secs(20),
             publish_time: Duration::from_secs(2),
             grpc_messages: 200_000,
             nats_messages: 2_000_000,
@@ -62,6 +71,9 @@ impl Scale {
             compacted_bytes: 64 * 1024 * 1024,
             catch_up_bytes: 64 * 1024 * 1024,
             led_partitions: 50,
+            recovered_partitions: 300,
+            planned_partitions: 10_000,
+            move_time: Duration::from_secs(4),
             publish_time: Duration::from_millis(300),
             grpc_messages: 20_000,
             nats_messages: 100_000,

@@ -8,8 +8,8 @@ use clap::{Parser, Subcommand, ValueEnum};
 use liftbridge_benches::{
     Failure, Scale, Table, VersusArguments, measure_builds, measure_cluster, measure_compaction, measure_cursors,
     measure_groups, measure_grpc, measure_idempotence, measure_idle, measure_links, measure_log, measure_misbehaving,
-    measure_nats, measure_publish, measure_queues, measure_schemas, measure_stored_forms, measure_subjects,
-    measure_versus,
+    measure_moves, measure_nats, measure_planner, measure_publish, measure_queues, measure_recovery, measure_schemas,
+    measure_stored_forms, measure_subjects, measure_versus,
 };
 
 /// What can be measured.
@@ -43,6 +43,12 @@ enum Group {
     Idle,
     /// Three servers beside one.
     Cluster,
+    /// Three servers with many partitions after a kill of all, on a quiet machine and on a busy one.
+    Recovery,
+    /// A throttled move beside its limit, and publishers during the move.
+    Moves,
+    /// The planner and the metadata's state machine alone, for a very large cluster.
+    Planner,
     /// Mirrors and merges beside publishing, and idle mirrors.
     Links,
     /// A user beside misbehaving clients, and the same user alone.
@@ -71,7 +77,8 @@ struct Arguments {
     /// Another `liftbridged`, for the group `builds`.
     #[arg(long, value_name = "PATH")]
     other_server: Option<PathBuf>,
-    /// Measures only those rows of the group `builds` that have this text in their names.
+    /// Measures only those rows of the group `builds` that have this text in their names. For the group `recovery`,
+    /// `quiet` leaves out the busy machine.
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     only: String,
 }
@@ -132,6 +139,9 @@ fn run(arguments: &Arguments) -> Result<Table, Failure> {
                 Group::Nats => measure_nats(&scale)?,
                 Group::Idle => measure_idle(&scale)?,
                 Group::Cluster => measure_cluster(&scale)?,
+                Group::Recovery => measure_recovery(&scale, &arguments.only)?,
+                Group::Moves => measure_moves(&scale)?,
+                Group::Planner => measure_planner(&scale)?,
                 Group::Links => measure_links(&scale)?,
                 Group::Misbehaving => measure_misbehaving(&scale)?,
                 Group::Builds => measure_builds(&scale, arguments.other_server.as_deref(), &arguments.only)?,

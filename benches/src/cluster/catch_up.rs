@@ -132,7 +132,7 @@ fn catch_up(
 }
 
 /// Publishes messages with `bytes` bytes of values in total.
-async fn fill(cluster: &[ServerProcess], stream: &str, bytes: u64) -> Result<(), Failure> {
+pub(crate) async fn fill(cluster: &[ServerProcess], stream: &str, bytes: u64) -> Result<(), Failure> {
     let count = bytes / VALUE.len() as u64 / PUBLISHERS;
     let publishing = (0..PUBLISHERS).map(|_| async {
         // Stamps would divide the log into smaller batches, one for each producer in turn.

@@ -5,7 +5,6 @@ import re
 import signal
 import socket
 import time
-from collections import Counter
 
 import pytest
 
@@ -31,9 +30,8 @@ def announced_batches(log):
 
 
 def steps(log):
-    """How many leaderships moved in each step. Those of one step have the same leader epoch."""
-    epochs = re.findall(r"partition changes hands .* leads=false leader=\w+ leader_epoch=(\d+)", log)
-    return list(Counter(epochs).values())
+    """How many leaderships moved in each step."""
+    return [int(count) for count in re.findall(r"partitions change hands gained=\d+ lost=([1-9]\d*)", log)]
 
 
 def led_by(server, name, stream="orders"):
@@ -90,14 +88,12 @@ def test_a_server_that_leads_5000_partitions_stops_in_time(new_cluster, full):
     with Load(cluster, "orders") as load:
         # The publisher takes the partitions in turn. Describing all of them would be a larger load than it is.
         cluster.b.admin("subscribe", "orders", "--partition", "100", "--follow", "--limit", "1")
-        # From now on leaderships go back to their preferred replicas, but only 32 a second.
-        for name in "ac":
-            cluster.a.admin("cluster", "maintenance", "off", name)
+        # The others stay in maintenance. Otherwise they would get hundreds of leaderships back before the stop.
         code, seconds, log = timed_stop(cluster.b)
 
     print(f"the stop took {seconds:.1f} s, in steps of {steps(log)}")
     assert code == 0 and seconds < 30
-    assert int(re.search(r"handing leaderships over left=(\d+)", log)[1]) > 4800
+    assert int(re.search(r"handing leaderships over left=(\d+)", log)[1]) == 5000
     assert announced_batches(log)[0] > 10
     assert "stopping at once" not in log
     load.check_stored(cluster.a.values("orders"))

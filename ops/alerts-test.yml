@@ -420,3 +420,64 @@ tests:
               summary: A failover to this cluster would not work.
               description: "The link eu is not ready for a switch: its readiness is 0."
               runbook_url: docs/alerts.md#liftbridgefailovernotready
+
+  - name: racks and disks are in trouble, and moves do not mend it
+    interval: 1m
+    input_series:
+      - {series: 'liftbridge_placement_troubles{job="liftbridge", kind="shared-rack"}', values: 4+0x40}
+      - {series: 'liftbridge_placement_troubles{job="liftbridge", kind="votes-in-one-rack"}', values: 1+0x40}
+      - {series: 'liftbridge_placement_troubles{job="liftbridge", kind="disk-space"}', values: 2+0x40}
+      - {series: 'liftbridge_placement_troubles{job="liftbridge", kind="slow-disk"}', values: 0+0x38 1 1}
+      - {series: 'liftbridge_placement_troubles{job="liftbridge", kind="hung-disk"}', values: 1+0x38 0 0}
+      - {series: 'liftbridge_moves{job="liftbridge", stage="running"}', values: 2+0x40}
+      - {series: 'liftbridge_moves{job="liftbridge", stage="queued"}', values: 3+0x40}
+      - {series: 'liftbridge_move_sent_bytes_total{job="liftbridge", instance="a"}', values: 900+0x40}
+    alert_rule_test:
+      - alertname: LiftbridgeRackAtRisk
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: liftbridge, kind: shared-rack}
+            exp_annotations:
+              summary: The loss of one rack could stop partitions or the whole cluster.
+              description: liftbridge has 4 troubles of the kind shared-rack.
+              runbook_url: docs/alerts.md#liftbridgerackatrisk
+          - exp_labels: {severity: warning, job: liftbridge, kind: votes-in-one-rack}
+            exp_annotations:
+              summary: The loss of one rack could stop partitions or the whole cluster.
+              description: liftbridge has 1 troubles of the kind votes-in-one-rack.
+              runbook_url: docs/alerts.md#liftbridgerackatrisk
+      - alertname: LiftbridgeDisksUneven
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: liftbridge, kind: disk-space}
+            exp_annotations:
+              summary: Disks are nearly full while others have room.
+              description: 2 disks of liftbridge are above `clustering.balancing.disk.percent`.
+              runbook_url: docs/alerts.md#liftbridgedisksuneven
+      - alertname: LiftbridgeDiskSlow
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: liftbridge}
+            exp_annotations:
+              summary: The disk of a server is slow or does not answer.
+              description: At least 1 disks of liftbridge are slow or hung.
+              runbook_url: docs/alerts.md#liftbridgediskslow
+      - alertname: LiftbridgeMovesStuck
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: liftbridge}
+            exp_annotations:
+              summary: Moves of replicas make no progress.
+              description: liftbridge has 5 moves, and copies nothing.
+              runbook_url: docs/alerts.md#liftbridgemovesstuck
+
+  - name: long moves that copy, and troubles that pass, raise no alert
+    interval: 1m
+    input_series:
+      - {series: 'liftbridge_placement_troubles{job="liftbridge", kind="shared-rack"}', values: 4+0x20 0+0x39}
+      - {series: 'liftbridge_placement_troubles{job="liftbridge", kind="slow-disk"}', values: 0 1 0+0x58}
+      - {series: 'liftbridge_moves{job="liftbridge", stage="running"}', values: 8+0x60}
+      - {series: 'liftbridge_move_sent_bytes_total{job="liftbridge", instance="a"}', values: 0+1000x60}
+      - {series: 'liftbridge_move_sent_bytes_total{job="liftbridge", instance="b"}', values: 0+0x60}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[2h])', eval_time: 60m, exp_samples: []}

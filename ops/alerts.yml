@@ -254,3 +254,41 @@ groups:
           summary: A failover to this cluster would not work.
           description: "The link {{ $labels.link }} is not ready for a {{ $labels.kind }}: its readiness is {{ $value }}."
           runbook_url: docs/alerts.md#liftbridgefailovernotready
+
+      - alert: LiftbridgeRackAtRisk
+        expr: max by (job, kind) (liftbridge_placement_troubles{kind=~"shared-rack|votes-in-one-rack"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: The loss of one rack could stop partitions or the whole cluster.
+          description: "{{ $labels.job }} has {{ $value }} troubles of the kind {{ $labels.kind }}."
+          runbook_url: docs/alerts.md#liftbridgerackatrisk
+
+      - alert: LiftbridgeDisksUneven
+        expr: max by (job, kind) (liftbridge_placement_troubles{kind="disk-space"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Disks are nearly full while others have room.
+          description: "{{ $value }} disks of {{ $labels.job }} are above `clustering.balancing.disk.percent`."
+          runbook_url: docs/alerts.md#liftbridgedisksuneven
+
+      - alert: LiftbridgeDiskSlow
+        expr: max by (job) (max_over_time(liftbridge_placement_troubles{kind=~"slow-disk|hung-disk"}[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The disk of a server is slow or does not answer.
+          description: "At least {{ $value }} disks of {{ $labels.job }} are slow or hung."
+          runbook_url: docs/alerts.md#liftbridgediskslow
+
+      - alert: LiftbridgeMovesStuck
+        expr: >-
+          sum by (job) (liftbridge_moves) > 0
+          and sum by (job) (rate(liftbridge_move_sent_bytes_total[10m])) == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Moves of replicas make no progress.
+          description: "{{ $labels.job }} has {{ $value }} moves, and copies nothing."
+          runbook_url: docs/alerts.md#liftbridgemovesstuck

@@ -65,10 +65,12 @@ pub(crate) enum Failure {
     #[error(transparent)]
     MoveReplicas(#[from] MoveReplicasError),
     #[error(
-        "`{server}` still keeps {partitions} partitions, which no other server can: all that run have them already. Add a server, or have the \
-         streams kept by fewer"
+        "`{server}` still keeps {partitions} partitions, which no other server can: all that run have them already, or \
+         have no room. Add a server, or have the streams kept by fewer"
     )]
     NotDrained { server: String, partitions: u32 },
+    #[error("the moves have ended without reaching their goal: {reason}")]
+    GoalMissed { reason: String },
     #[error("there is no server `{id}`: the cluster has `{known}`")]
     NoSuchServer { id: String, known: String },
     #[error(
@@ -264,6 +266,11 @@ impl Failure {
     /// Whether the server has found fault with the request or with its sender.
     pub(crate) fn is_callers_fault(&self) -> bool {
         self.call().is_some_and(CallError::is_callers_fault)
+    }
+
+    /// Whether a change may have been made in spite of this failure.
+    pub(crate) fn is_outcome_unknown(&self) -> bool {
+        self.call().is_some_and(|call| !call.never_sent && !call.is_callers_fault())
     }
 
     /// The call that has failed.

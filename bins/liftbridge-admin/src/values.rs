@@ -17,6 +17,11 @@ pub(crate) fn size_limit(text: &str) -> Result<u64, InvalidSize> {
     text.strip_prefix('-').map_or_else(|| size(text), |magnitude| size(magnitude).map(|_| 0))
 }
 
+/// Reads bytes per second, such as `50MiB` or `50MiB/s`. `none` means no limit, for which servers use 0.
+pub(crate) fn rate_limit(text: &str) -> Result<u64, InvalidSize> {
+    if text == "none" { Ok(0) } else { size(text.strip_suffix("/s").unwrap_or(text)) }
+}
+
 /// Reads a length of time.
 pub(crate) fn duration(text: &str) -> Result<Duration, InvalidDuration> {
     parse_duration(text).inspect(|_| warn_of_months(text))
@@ -171,6 +176,12 @@ mod tests {
         for text in ["", "-", "--sync", "x"] {
             assert!(size_limit(text).is_err());
         }
+    }
+
+    #[test]
+    fn a_rate_is_a_size_or_none() {
+        assert_eq!(["2KiB", "2KiB/s", "none", "0"].map(|text| rate_limit(text).unwrap()), [2048, 2048, 0, 0]);
+        assert!(rate_limit("2KiB/h").is_err());
     }
 
     #[test]

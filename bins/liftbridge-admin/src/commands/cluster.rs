@@ -1,10 +1,12 @@
 //! `cluster`: shows the members and the health of a cluster, and moves partitions when servers join or leave it.
 
 mod access;
+mod balancing;
 mod drain;
 mod health;
 mod maintenance;
 mod members;
+mod moves;
 mod remove;
 mod server_version;
 mod servers;
@@ -34,7 +36,8 @@ pub(crate) enum ClusterCommand {
     ///   0 all is well
     ///   1 something is degraded: partitions lack in-sync replicas, stored messages are known to be
     ///     damaged, a member is not heard of or could not be asked, servers have different
-    ///     policy files, or an audit log loses records
+    ///     policy files, an audit log loses records, replicas or votes are not spread over racks,
+    ///     or a disk is slow or nearly full
     ///   2 something is unavailable: partitions have no leader or are offline because their storage
     ///     failed, a metadata log failed, or the cluster has no controller
     ///   3 no broker could be reached
@@ -43,9 +46,15 @@ pub(crate) enum ClusterCommand {
     /// Move all replicas off a server and assign it no new ones. Use this before removing it.
     #[command(arg = optional_yes())]
     Drain(drain::DrainArguments),
-    /// Move replicas to servers that have fewer than others. Use this after adding servers.
+    /// Spread replicas over racks, and even out bytes, replicas and leaderships.
     #[command(arg = optional_yes())]
     Rebalance(MoveArguments),
+    /// Watch, limit and cancel the moves of replicas.
+    #[command(subcommand)]
+    Moves(moves::MovesCommand),
+    /// Let the cluster heal and balance itself, or pause that.
+    #[command(subcommand)]
+    Balancing(balancing::BalancingCommand),
     /// Remove a server that will never come back. Other servers take over its replicas.
     #[command(arg = optional_yes())]
     Remove(remove::RemoveArguments),
@@ -66,6 +75,8 @@ pub(crate) async fn run(command: &ClusterCommand, client: &Client, output: &mut 
         ClusterCommand::Rebalance(arguments) => {
             replica_moves::run(ReplicaChange::Rebalance, arguments, client, output).await
         }
+        ClusterCommand::Moves(command) => moves::run(command, client, output).await,
+        ClusterCommand::Balancing(command) => balancing::run(*command, client, output).await,
         ClusterCommand::Remove(arguments) => remove::run(arguments, client, output).await,
         ClusterCommand::Maintenance(command) => maintenance::run(command, client, output).await,
         ClusterCommand::Upgrade(command) => upgrade::run(*command, client, output).await,

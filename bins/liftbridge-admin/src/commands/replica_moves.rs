@@ -1,38 +1,31 @@
 //! The part that all commands share that move partitions to other servers.
 
-use std::time::Duration;
+mod goal;
+mod throttle;
+pub(crate) mod view;
+mod wait;
 
-use liftbridge_client::{Client, ReplicaChange, ReplicaMove, TroubledPage};
-use serde::Serialize;
+use liftbridge_client::{Client, ReplicaChange};
 
 use crate::failure::Failure;
-use crate::output::{Output, note, table};
-
-/// How often the command checks whether every partition has moved.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+use crate::output::Output;
+pub(crate) use goal::Goal;
+pub(crate) use throttle::ThrottleArguments;
+use view::{Outcome, PlanView};
+use wait::Snapshot;
+pub(crate) use wait::wait_for;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct MoveArguments {
-    /// Show what would move, and change nothing.
-    #[arg(long)]
-    dry_run: bool,
-    /// Return when no partition of the cluster is moving any more. It goes on all the same when this is interrupted.
+    /// Show what would move, with its size and reason, and change nothing.
+    #[arg(long, conflicts_with = "throttle")]
+    pub(crate) dry_run: bool,
+    /// Return when no partition of the cluster is moving any more, and the new replicas are in sync. Fail if the moves
+    /// end without reaching their goal. They go on when this is interrupted.
     #[arg(long, conflicts_with = "dry_run")]
     wait: bool,
-}
-
-#[derive(Debug, Serialize)]
-struct MovesView {
-    dry_run: bool,
-    moves: Vec<MoveView>,
-}
-
-#[derive(Debug, Serialize)]
-struct MoveView {
-    stream: String,
-    partition: u32,
-    from: Vec<String>,
-    to: Vec<String>,
+    #[command(flatten)]
+    throttle: ThrottleArguments,
 }
 
 pub(crate) async fn run(
@@ -41,49 +34,27 @@ pub(crate) async fn run(
     client: &Client,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let moves = client.move_replicas(change, arguments.dry_run).await?;
-    let moves = MovesView { dry_run: arguments.dry_run, moves: moves.into_iter().map(MoveView::from).collect() };
-    output.result(&moves, || moves.text())?;
-    if arguments.wait {
-        until_moved(client).await?;
+    let goal = Goal::of(&change);
+    let outcome = match (&goal, arguments.dry_run) {
+        (Goal::Undrain, true) => Outcome::WouldBeCancelled,
+        (Goal::Undrain, false) => Outcome::Cancelled,
+        (_, true) => Outcome::WouldMove,
+        (_, false) => Outcome::Started,
+    };
+    let plan = match arguments.dry_run {
+        true => client.preview_moves(change).await?,
+        false => arguments.throttle.limit(client, client.start_moves(change)).await?,
+    };
+    let mut view = PlanView::of(&plan, outcome);
+    if view.count() == 0 && goal != Goal::Undrain {
+        // A user who may move the replicas of one stream need not have the right to see the cluster.
+        view.under_way = Snapshot::take(client).await.ok().map(|snapshot| snapshot.under_way_count(&goal));
     }
-    Ok(())
-}
-
-async fn until_moved(client: &Client) -> Result<(), Failure> {
-    let mut moving_before = None;
-    loop {
-        let moving = client.cluster_status(TroubledPage { skipped: 0, max: 1 }).await?.counts.moving;
-        if moving == 0 {
-            return Ok(());
-        }
-        if moving_before.replace(moving) != Some(moving) {
-            note!("{moving} partitions are moving");
-        }
-        tokio::time::sleep(LOOK_INTERVAL).await;
-    }
-}
-
-impl MovesView {
-    fn text(&self) -> String {
-        if self.moves.is_empty() {
-            return "nothing to move".to_owned();
-        }
-        let rows = self.moves.iter().map(|moved| {
-            vec![moved.stream.clone(), moved.partition.to_string(), moved.from.join(","), moved.to.join(",")]
-        });
-        let (count, table) = (self.moves.len(), table(&["STREAM", "PARTITION", "FROM", "TO"], rows));
-        match self.dry_run {
-            true => format!("{table}\n\n{count} partitions would move"),
-            false => {
-                format!("{table}\n\n{count} partitions move: `liftbridge-admin cluster status` shows how many still do")
-            }
-        }
-    }
-}
-
-impl From<ReplicaMove> for MoveView {
-    fn from(moved: ReplicaMove) -> Self {
-        Self { stream: moved.stream, partition: moved.partition.get(), from: moved.from, to: moved.to }
+    output.result(&view, || view.text())?;
+    match &goal {
+        Goal::Undrain if arguments.wait => wait_for(&goal, Vec::new(), client).await,
+        _ if arguments.wait => wait_for(&goal, plan.moves, client).await,
+        Goal::Drain { server } if !arguments.dry_run => Snapshot::take(client).await?.check_nothing_stays(server),
+        _ => Ok(()),
     }
 }

@@ -3,8 +3,8 @@
 use std::io::{IsTerminal, stderr, stdout};
 
 use liftbridge_client::{
-    Client, ClusterStatus, ClusterSurvey, MemberState, StorageTroubles, Stranger, SurveyedServer, TroubledPartition,
-    TroubledReplica,
+    Client, ClusterStatus, ClusterSurvey, Code, MemberState, StorageTroubles, Stranger, SurveyedServer,
+    TroubledPartition, TroubledReplica,
 };
 use serde::Serialize;
 
@@ -44,6 +44,11 @@ pub(super) async fn run(arguments: &TroubledArguments, client: &Client, output: 
     let uploads = Uploads::ask(client, &survey.status).await;
     let mut health = HealthView::of(&survey).with(access_views);
     health.degrade(uploads.troubles());
+    match client.balancing_status().await {
+        Ok(status) => health.degrade(status.troubles.into_iter().map(|trouble| trouble.text).collect()),
+        Err(error) if error.code == Code::Unimplemented => {}
+        Err(error) => health.degrade(vec![format!("racks and disks could not be checked: {error}")]),
+    }
     output.result(&health, || health.text())?;
     let is_seen = stdout().is_terminal() && stderr().is_terminal();
     let reasons = if is_seen { "see above".to_owned() } else { health.reasons.join("; ") };
@@ -217,9 +222,7 @@ fn only_true<const N: usize>(findings: [(bool, Health, String); N]) -> Vec<(Heal
 
 #[cfg(test)]
 mod tests {
-    use liftbridge_client::{
-        CallError, Code, Member, MemberVote, Offset, PartitionCounts, PartitionId, ReplicaStorage,
-    };
+    use liftbridge_client::{CallError, Member, MemberVote, Offset, PartitionCounts, PartitionId, ReplicaStorage};
 
     use super::*;
 

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::commands::servers;
 use crate::failure::{Failure, warn};
-use crate::output::{Output, table};
+use crate::output::{Output, note, table};
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// `--wait` gives up if no leadership has moved for this long.
@@ -90,6 +90,7 @@ async fn wait(client: &Client, id: &String) -> Result<Vec<Row>, Failure> {
             return Ok(rows);
         }
         if left < fewest {
+            note!("waiting for `{id}` to hand over {left} leaderships");
             (fewest, deadline) = (left, Instant::now() + TIMEOUT);
         } else if Instant::now() > deadline {
             return Err(Failure::NotHandedOver { server: id.clone(), partitions: left });

@@ -3,6 +3,7 @@
 use liftbridge_client::Client;
 use serde::Serialize;
 
+use crate::commands::replica_moves::ThrottleArguments;
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -13,6 +14,8 @@ pub(crate) struct RemoveArguments {
     /// Remove it even if it alone has all committed messages of some partitions. Messages that only it has are lost.
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    throttle: ThrottleArguments,
 }
 
 #[derive(Debug, Serialize)]
@@ -22,7 +25,7 @@ struct RemovedView<'a> {
 }
 
 pub(super) async fn run(arguments: &RemoveArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
-    client.remove_member(&arguments.id, arguments.force).await?;
+    arguments.throttle.limit(client, client.remove_member(&arguments.id, arguments.force)).await?;
     let removed = RemovedView { member: &arguments.id, change: "removed" };
     output.result(&removed, || format!("removed: member `{}`", arguments.id))
 }

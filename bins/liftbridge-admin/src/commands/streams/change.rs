@@ -7,12 +7,14 @@ use serde::Serialize;
 use super::checks::warn_of_refusals;
 use super::name::StreamNameArguments;
 use super::settings::SettingArguments;
+use crate::commands::replica_moves::ThrottleArguments;
 use crate::confirmation::TerminalConfirmationArguments;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::values;
 
 #[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("throttled").arg("throttle").requires("replication_factor"))]
 pub(crate) struct AlterArguments {
     #[command(flatten)]
     name: StreamNameArguments,
@@ -26,6 +28,8 @@ pub(crate) struct AlterArguments {
     /// Set the number of replicas of each partition. Surplus replicas are removed once the others have caught up.
     #[arg(long, value_name = "NUMBER")]
     replication_factor: Option<u32>,
+    #[command(flatten)]
+    throttle: ThrottleArguments,
     /// Add partitions, so that the stream has this many. Later messages with a key may go to another partition than
     /// earlier ones with the same key.
     #[arg(long, value_name = "NUMBER")]
@@ -94,7 +98,7 @@ pub(super) async fn alter(arguments: AlterArguments, client: &Client, output: &m
     }
     if let Some(factor) = arguments.replication_factor {
         let change = ReplicaChange::ReplicationFactor { stream: arguments.name.get().to_owned(), factor };
-        client.move_replicas(change, false).await?;
+        arguments.throttle.limit(client, client.start_moves(change)).await?;
     }
     if let Some(partitions) = arguments.partitions {
         client.add_partitions(arguments.name.get(), partitions).await?;

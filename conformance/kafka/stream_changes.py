@@ -139,7 +139,7 @@ def by_routes(server, stream: str) -> Iterator[Attempt]:
             for method in paths[path]
             if method not in {"get", "head", "parameters"}
         }
-        others = {route for route in routes if re.search("/v1/(groups|queues|auth)/", route)}
+        others = {route for route in routes if re.search("/v1/((groups|queues|auth)/|moves|balancing)", route)}
         assert routes == others | set(requests), "these routes are not tried"
         for route, variants in requests.items():
             method, path = route.split()

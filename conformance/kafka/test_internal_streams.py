@@ -172,6 +172,10 @@ def test_replicas_of_internal_streams_are_lowered_moved_and_raised_by_each_proto
     for stream in INTERNAL:
         server.admin("partitions", "assign", stream, "0", "a", "c")
     wait_for(lambda found: found[0] == ["a", "c"])
+    for stream in INTERNAL:
+        wish = {"action": "assign", "stream": stream, "partition": 0, "replicas": ["a", "b"]}
+        httpx.post(f"{server.url}/v1/moves", json=wish, **PLAIN_HTTP).raise_for_status()
+    wait_for(lambda found: found[0] == ["a", "b"])
     reassign("abc")
 
 

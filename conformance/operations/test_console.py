@@ -424,6 +424,7 @@ def test_every_page_of_a_cluster_is_accessible_in_light_and_dark(page, new_clust
         "groups": "billing",
         "group?group=billing&protocol=liftbridge": "Reads next",
         "cluster": "feature level",
+        "cluster?tab=moves": "No replica is being moved.",
         "cluster?tab=log": "broker started",
         "access": "No rules.",
         "publish": "Ack policy",

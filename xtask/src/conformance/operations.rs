@@ -42,7 +42,7 @@ pub(crate) fn console(arguments: &OperationsArguments) -> Result<(), Failure> {
     let pictures = pytest::folder(SUITE)?.join("pictures");
     run_command(
         command(arguments)?
-            .args(["test_console.py", "test_console_queues.py", "test_console_tasks.py"])
+            .args(["test_console.py", "test_console_moves.py", "test_console_queues.py", "test_console_tasks.py"])
             .env("CONSOLE_PICTURES", &pictures),
     )?;
     println!("the pictures are in {}", pictures.display());
@@ -64,7 +64,7 @@ pub(crate) fn upgrade(UpgradeArguments { from }: &UpgradeArguments) -> Result<()
     let target = folder.join("old-target");
     let mut build = cargo(["build", "--locked", "-p", "liftbridged", "-p", "liftbridge-admin", "--target-dir"]);
     run_command(build.arg(&target).current_dir(&source))?;
-    pytest.args(["test_upgrades.py", "test_transactions.py"]);
+    pytest.args(["test_upgrades.py", "test_transactions.py", "test_balancing.py::test_wait_needs_no_list_of_moves"]);
     run_command(pytest.env("LIFTBRIDGE_OLD_PROGRAMS", target.join("debug")))
 }
 

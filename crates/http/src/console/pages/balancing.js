@@ -66,8 +66,8 @@ export function moves(visit) {
           toggle(visit, settings),
           isMoving && button("Cancel all moves", () => cancel(visit, "Cancel all moves", { all: true })),
         ),
+      isMoving && [heading("All moves"), table("All moves", TOTALS, [list])],
       heading("Moves"),
-      isMoving && table("All moves", TOTALS, [list]),
       paged(visit, "Moves", columns, list, isMoving ? "No move to show." : "No replica is being moved."),
     ];
   };

@@ -50,7 +50,12 @@ impl Broker {
         }
     }
 
-    /// Returns as soon as clients have to use other servers, because the disk hangs and the lease is over.
+    /// Whether clients have to use other servers, because the disk hangs and the lease is over.
+    pub fn is_out_of_service(&self) -> bool {
+        self.node.member.disk.is_out_of_service()
+    }
+
+    /// Returns as soon as [`Self::is_out_of_service`] is true.
     pub async fn until_out_of_service(&self) {
         self.node.member.disk.until_out_of_service().await;
     }

@@ -47,6 +47,14 @@ impl ApiService {
             let stream_metadata = wire.streams.iter().cloned().map(describe).collect();
             api::FetchMetadataResponse { stream_metadata, ..self.brokers(&admitted) }
         };
+        // Old leaders would send the client back here for ever. The list of brokers alone helps it to leave.
+        let names_leaders =
+            || !wire.groups.is_empty() || answer.stream_metadata.iter().any(|it| !it.partitions.is_empty());
+        if self.broker.is_out_of_service() && names_leaders() {
+            let refusal =
+                Status::unavailable("the disk of this server hangs, so it knows no leaders: ask another server");
+            return Err(status::because("leadership-moved", refusal));
+        }
         for broker in &mut answer.brokers {
             alternates.replace(&broker.id, &mut broker.host, &mut broker.port);
         }

@@ -66,7 +66,7 @@ pub(crate) enum Failure {
     MoveReplicas(#[from] MoveReplicasError),
     #[error(
         "`{server}` still keeps {partitions} partitions, which no other server can: all that run have them already, or \
-         have no room. Add a server, or have the streams kept by fewer"
+         have no room. Add a server, or have the streams kept by fewer. If the queue of moves was full, run this again"
     )]
     NotDrained { server: String, partitions: u32 },
     #[error("the moves have ended without reaching their goal: {reason}")]

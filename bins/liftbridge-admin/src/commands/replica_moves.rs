@@ -20,8 +20,8 @@ pub(crate) struct MoveArguments {
     /// Show what would move, with its size and reason, and change nothing.
     #[arg(long, conflicts_with = "throttle")]
     pub(crate) dry_run: bool,
-    /// Return when no partition of the cluster is moving any more, and the new replicas are in sync. Fail if the moves
-    /// end without reaching their goal. They go on when this is interrupted.
+    /// Return when the moves are done, and the new replicas are in sync. Fail if the moves end without reaching their
+    /// goal. They go on when this is interrupted.
     #[arg(long, conflicts_with = "dry_run")]
     wait: bool,
     #[command(flatten)]
@@ -53,8 +53,20 @@ pub(crate) async fn run(
     output.result(&view, || view.text())?;
     match &goal {
         Goal::Undrain if arguments.wait => wait_for(&goal, Vec::new(), client).await,
+        Goal::Balance if arguments.wait && plan.unlisted_count > 0 => {
+            wait_for(&goal, plan.moves, client).await?;
+            check_balanced(client).await
+        }
         _ if arguments.wait => wait_for(&goal, plan.moves, client).await,
         Goal::Drain { server } if !arguments.dry_run => Snapshot::take(client).await?.check_nothing_stays(server),
         _ => Ok(()),
+    }
+}
+
+/// Only a new plan tells what has become of moves that the server has not named.
+async fn check_balanced(client: &Client) -> Result<(), Failure> {
+    match PlanView::of(&client.preview_moves(ReplicaChange::Rebalance).await?, Outcome::WouldMove).count() {
+        0 => Ok(()),
+        count => Err(Failure::GoalMissed { reason: format!("another rebalance would move {count} partitions") }),
     }
 }

@@ -24,12 +24,13 @@ impl ThrottleArguments {
         start: impl Future<Output = Result<T, E>>,
     ) -> Result<T, Failure> {
         let Some(rate) = self.throttle else { return start.await.map_err(Into::into) };
-        let before = client.balancing_status().await?.settings.bytes_per_second;
+        // Reading the limit needs another right than setting it.
+        let before = client.balancing_status().await.map(|status| status.settings.bytes_per_second);
         let limit = limit_text(set_rate(client, rate).await?);
         let outcome = start.await.map_err(Into::into);
         if outcome.as_ref().err().is_none_or(Failure::is_outcome_unknown) {
             note!("note: the limit for all moves is {limit}, until `liftbridge-admin cluster moves limit` changes it");
-        } else if let Err(error) = set_rate(client, before.unwrap_or(0)).await {
+        } else if let Err(error) = async { set_rate(client, before?.unwrap_or(0)).await }.await {
             warn(&format!("the limit for all moves may still be {limit}: {error}"));
         }
         outcome

@@ -37,6 +37,8 @@ enum Obstacle {
     Work(String),
     /// Something that takes a moment in a healthy cluster.
     Step(String),
+    /// A wait of hours must outlast a short outage.
+    Unanswered(Failure),
     Failed(Failure),
 }
 
@@ -56,7 +58,13 @@ pub(crate) async fn wait_for(goal: &Goal, planned: Vec<PlannedMove>, client: &Cl
     let mut changed_at = Instant::now();
     let mut noted = String::new();
     let mut next_note = Instant::now();
-    while let Some(obstacle) = look(goal, &mut awaited, client).await? {
+    loop {
+        let obstacle = match look(goal, &mut awaited, client).await {
+            Ok(None) => return Ok(()),
+            Ok(Some(obstacle)) => obstacle,
+            Err(failure) if failure.is_denied() || failure.is_callers_fault() => return Err(failure),
+            Err(failure) => Obstacle::Unanswered(failure),
+        };
         if obstacle.text() != text {
             text = obstacle.text();
             changed_at = Instant::now();
@@ -67,16 +75,18 @@ pub(crate) async fn wait_for(goal: &Goal, planned: Vec<PlannedMove>, client: &Cl
                 let reason = format!("waited in vain for {step}, see `liftbridge-admin cluster health`");
                 return Err(Failure::GoalMissed { reason });
             }
-            Obstacle::Work(what) | Obstacle::Step(what) if what != noted && Instant::now() >= next_note => {
-                note!("waiting for {what}");
-                noted = what;
+            Obstacle::Unanswered(failure) if changed_at.elapsed() >= STALL_TIMEOUT => return Err(failure),
+            Obstacle::Work(_) | Obstacle::Step(_) | Obstacle::Unanswered(_)
+                if text != noted && Instant::now() >= next_note =>
+            {
+                note!("waiting for {text}");
+                noted.clone_from(&text);
                 next_note = Instant::now() + NOTE_INTERVAL;
             }
             _ => {}
         }
         sleep(LOOK_INTERVAL).await;
     }
-    Ok(())
 }
 
 /// `None` when the goal is reached.
@@ -85,7 +95,7 @@ async fn look(goal: &Goal, awaited: &mut Awaited, client: &Client) -> Result<Opt
     for moved in snapshot.listed().filter(|moved| goal.depends_on(moved)) {
         awaited.add(moved.clone());
     }
-    if let Some(work) = snapshot.work() {
+    if let Some(work) = snapshot.work(goal) {
         return Ok(Some(Obstacle::Work(work)));
     }
     Ok(awaited.check(goal, &snapshot, client).await?.or_else(|| match goal {
@@ -99,6 +109,7 @@ impl Obstacle {
     fn text(&self) -> String {
         match self {
             Self::Work(what) | Self::Step(what) => what.clone(),
+            Self::Unanswered(_) => "an answer of the cluster".to_owned(),
             Self::Failed(failure) => failure.to_string(),
         }
     }
@@ -173,7 +184,7 @@ impl Snapshot {
         }
     }
 
-    fn work(&self) -> Option<String> {
+    fn work(&self, goal: &Goal) -> Option<String> {
         if self.status.cut_off {
             return Some(format!("`{}` to hear from the controller", self.status.answered_by));
         }
@@ -182,7 +193,13 @@ impl Snapshot {
             let count = self.status.counts.moving;
             return (count > 0).then(|| format!("the new replicas of {count} partitions to catch up"));
         };
-        let first = report.moves.first().map(|first| {
+        let first = report.moves.iter().find(|listed| goal.depends_on(&listed.plan.replicas));
+        let count = report.running_count.saturating_add(report.queued_count).max(self.status.counts.moving.into());
+        // Other moves can take hours. But the goal may depend on any move that is not listed.
+        if first.is_none() && count == report.moves.len() as u64 {
+            return None;
+        }
+        let first = first.map(|first| {
             let ReplicaMove { stream, partition, .. } = &first.plan.replicas;
             format!(" (partition {partition} of `{stream}` waits for {})", first.waits_for)
         });

@@ -234,6 +234,30 @@ async fn delayed_blocked_and_locked_messages_of_level_17_go_on() {
     assert_eq!(worked.succeeded(), "blocked");
 }
 
+#[tokio::test]
+async fn the_moves_and_limits_of_level_21_go_on() {
+    let directory = TempDir::new().unwrap();
+    damage::copy_tree(&Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/moves-v21"), directory.path());
+    let options = Options::default()
+        .with_argument("--id=a")
+        .with_argument("--cluster-listen=127.0.0.1:0")
+        .with_config("clustering.raft.max.quorum.size: 1")
+        .with_config("cursors.stream.partitions: 0");
+    let server = Server::start_with(directory.path(), &options).await;
+    let client = Client::builder([server.grpc.to_string()]).connect().await.unwrap();
+    let report = client.list_moves().await.unwrap();
+    let moves = report.moves.iter().map(|it| format!("{} {}", it.stage.name(), it.plan.reason.as_deref().unwrap()));
+    assert_eq!(Vec::from_iter(moves), ["running requested", "queued requested", "queued evenness"]);
+    assert!(!report.settings.is_on);
+    assert_eq!(report.settings.bytes_per_second, Some(2048));
+    assert_eq!(report.settings.moves_per_server, 1);
+
+    admin(&server, &["cluster", "moves", "cancel", "--all"]).await.succeeded();
+    let orders = client.fetch_metadata(&["orders"]).await.unwrap().streams.remove(0);
+    assert!(orders.partitions.iter().all(|partition| partition.replicas == ["a"]), "{orders:?}");
+    assert_eq!(admin(&server, &["subscribe", "orders", "--values"]).await.succeeded(), "kept\n");
+}
+
 /// The feature level of each snapshot of the metadata. Commit `bde62f2` starts from a snapshot of level 2 or less.
 fn snapshot_levels(data: &Path) -> BTreeSet<u32> {
     let level = |file: PathBuf| {

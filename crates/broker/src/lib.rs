@@ -68,6 +68,7 @@ mod inflows;
 mod kafka;
 mod link_service;
 mod links;
+mod long_work;
 mod node;
 mod own_streams;
 mod peers;
@@ -152,6 +153,7 @@ pub use links::{
     CopiedState, FoundPositions, Outputs, PositionCopy, PositionKind, Positions, QueueDefinition, QueueReplays,
     ReplaysCopy, ReplaysOutcome, SharedLetters,
 };
+pub use long_work::run_long_work;
 pub use own_streams::AuditStreamError;
 pub use peers::calls::{self, ProposeAnswer, StoredPosition};
 pub use peers::{Join, JoinAnswer, NoPeers, PeerError, PeerFuture, PeerInbox, Peers};

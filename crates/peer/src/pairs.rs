@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::fmt;
 
+use liftbridge_broker::run_long_work;
 use liftbridge_types::BrokerId;
 use parking_lot::Mutex;
 
@@ -59,15 +60,16 @@ impl Pairs {
     /// The peer can now send to this server, on a new connection. If an earlier connection is broken and this was not
     /// noticed yet, messages on it may be lost.
     pub(crate) fn incoming_begins(&self, peer: &BrokerId) {
-        let mut pairs = self.pairs.lock();
-        let pair = pairs.entry(peer.clone()).or_default();
-        if pair.is_up() {
-            (self.tell)(peer, LinkEvent::Down);
-        }
-        pair.incoming_count += 1;
-        if pair.is_up() {
-            (self.tell)(peer, LinkEvent::Up);
-        }
+        self.with_pairs(|pairs| {
+            let pair = pairs.entry(peer.clone()).or_default();
+            if pair.is_up() {
+                (self.tell)(peer, LinkEvent::Down);
+            }
+            pair.incoming_count += 1;
+            if pair.is_up() {
+                (self.tell)(peer, LinkEvent::Up);
+            }
+        });
     }
 
     /// One of the connections from the peer has ended.
@@ -76,20 +78,26 @@ impl Pairs {
     }
 
     fn change(&self, peer: &BrokerId, change: impl FnOnce(&mut Pair)) {
-        // Call `tell` under the lock, so that events come in the right order.
-        let mut pairs = self.pairs.lock();
-        let pair = pairs.entry(peer.clone()).or_default();
-        let was_up = pair.is_up();
-        change(pair);
-        let is_up = pair.is_up();
-        if !pair.outgoing && pair.incoming_count == 0 {
-            pairs.remove(peer);
-        }
-        match (was_up, is_up) {
-            (false, true) => (self.tell)(peer, LinkEvent::Up),
-            (true, false) => (self.tell)(peer, LinkEvent::Down),
-            (true, true) | (false, false) => {}
-        }
+        self.with_pairs(|pairs| {
+            let pair = pairs.entry(peer.clone()).or_default();
+            let was_up = pair.is_up();
+            change(pair);
+            let is_up = pair.is_up();
+            if !pair.outgoing && pair.incoming_count == 0 {
+                pairs.remove(peer);
+            }
+            match (was_up, is_up) {
+                (false, true) => (self.tell)(peer, LinkEvent::Up),
+                (true, false) => (self.tell)(peer, LinkEvent::Down),
+                (true, true) | (false, false) => {}
+            }
+        });
+    }
+
+    /// `tell` is called under the lock, so that events come in the right order. It reaches every partition. If that or
+    /// the wait for the lock held up other tasks, further connections would miss their probes and break too.
+    fn with_pairs(&self, change: impl FnOnce(&mut HashMap<BrokerId, Pair>)) {
+        run_long_work(|| change(&mut self.pairs.lock()));
     }
 }
 

@@ -16,6 +16,7 @@ use crate::admin::administration::{
 use crate::admin::settling::DrainProgress;
 use crate::broker::AdminCalls;
 use crate::errors::{NotAgreed, RemoveMemberError};
+use crate::long_work::run_long_work;
 use crate::streams::LocalReplicas;
 
 /// How long a caller waits for the removal of a server to take effect. The removal goes on after that.
@@ -38,7 +39,7 @@ impl AdminCalls<'_> {
         let members = members(&state);
         let further_move_count = moves_without_leaving_replica(&state);
         drop(state);
-        let (mut counts, mut troubled) = node.replicas.troubled(&streams);
+        let (mut counts, mut troubled) = run_long_work(|| node.replicas.troubled(&streams));
         counts.moving += further_move_count;
         troubled.retain(|partition| sees(partition.stream.as_str()));
         // The sort is stable: partitions of equal rank stay ordered by stream and number.

@@ -231,6 +231,7 @@ impl Start {
         if let Some(scrub) = config.scrub {
             tokio::spawn(scrub_in_rounds(Arc::downgrade(&node.replicas), scrub));
         }
+        tokio::spawn(node.replicas.announce_lease_changes());
         if let Some(requests) = node.replicas.host.take_requests() {
             tokio::spawn(carry_out_requests(Arc::downgrade(&node.replicas), requests));
         }

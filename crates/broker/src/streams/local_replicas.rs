@@ -8,7 +8,7 @@ use liftbridge_metadata_raft::{ClusterState, Partition as AgreedPartition, Strea
 use liftbridge_partition::{Clock, HostConfig, Partition, PartitionHost, PartitionRoute, PartitionSpec, SharedFiles};
 use liftbridge_replication::{Assignment, BrokerLife};
 use liftbridge_types::{BrokerId, BrokerIncarnation, PartitionEpoch, PartitionId, StreamName, StreamSettings, Subject};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::archive_access::{ArchiveAccess, ColdReads};
@@ -38,6 +38,8 @@ pub(crate) struct LocalReplicas {
     pub(crate) subscriber_changes: Arc<SubscriberChanges>,
     /// Notified when partitions led here accept publishes again after a short interruption, or have another leader.
     pub(crate) opened: Notify,
+    /// Marked when the lease lapses, and when it is valid again.
+    pub(super) lease_changes: watch::Sender<()>,
     /// The partitions whose only copy was here, and was gone at the start.
     pub(crate) vanished: parking_lot::Mutex<Vec<liftbridge_partition::LogKey>>,
 }
@@ -69,6 +71,7 @@ impl LocalReplicas {
             subjects: Subjects::new(),
             subscriber_changes: Arc::default(),
             opened: Notify::new(),
+            lease_changes: watch::Sender::new(()),
             vanished: parking_lot::Mutex::default(),
         }
     }

@@ -39,7 +39,11 @@ impl LocalReplicas {
 
     /// The link to another server opened or closed. Never blocks.
     pub(crate) fn on_link(&self, peer: &BrokerId, is_up: bool) {
-        self.tell_all(|| PeerEvent::Link { to: peer.clone(), is_up });
+        for stream in self.streams.all() {
+            for replica in stream.replicas().filter(|replica| replica.is_replicated()) {
+                replica.hear(PeerEvent::Link { to: peer.clone(), is_up });
+            }
+        }
     }
 
     /// The session with the controller has lapsed. Other brokers may by now lead the partitions led here.
@@ -67,7 +71,7 @@ impl LocalReplicas {
     /// `why` is logged if the lease lapses.
     fn change_lease(&self, change: LeaseChange, why: &str) {
         self.host.change_lease(change, |is_lapsed| {
-            self.tell_all(|| PeerEvent::Session);
+            self.lease_changes.send_replace(());
             if is_lapsed {
                 tracing::info!(why, "partitions with replicas elsewhere take no publishes here");
             } else {
@@ -104,10 +108,22 @@ impl LocalReplicas {
         }
     }
 
-    fn tell_all(&self, event: impl Fn() -> PeerEvent) {
-        for stream in self.streams.all() {
-            for replica in stream.replicas().filter(|replica| replica.is_replicated()) {
-                replica.hear(event());
+    /// The task that tells the partitions of changes of the lease, so that the next heartbeat does not wait for that.
+    /// The news may come late: a leader looks at the lease itself before it stores or commits anything.
+    pub(crate) fn announce_lease_changes(self: &Arc<Self>) -> impl Future<Output = ()> + use<> {
+        let mut changes = self.lease_changes.subscribe();
+        let replicas = Arc::downgrade(self);
+        async move {
+            while changes.changed().await.is_ok() {
+                let Some(streams) = replicas.upgrade().map(|replicas| replicas.streams.all()) else { return };
+                for stream in streams {
+                    for partition in &stream.partitions {
+                        if let Some(replica) = partition.replica().filter(|replica| replica.is_replicated()) {
+                            replica.hear(PeerEvent::Session);
+                        }
+                        tokio::task::consume_budget().await;
+                    }
+                }
             }
         }
     }

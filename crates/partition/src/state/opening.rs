@@ -18,6 +18,8 @@ use crate::state::open_log::OpenLog;
 /// A log of at least this size is closed cleanly right after a recovery. A smaller one is scanned again after a
 /// second crash.
 const RESCAN_BYTES_MAX: u64 = 1024 * 1024;
+/// The files that a log lacks until its first checkpoint. After a crash, that can be true of all logs of a server.
+const LACKING_IN_NEW_LOGS: [&str; 2] = ["checkpoint", "leader-epochs"];
 
 /// Why a log could not be opened, with the storage's error text.
 pub(crate) enum NotOpened {
@@ -163,7 +165,9 @@ impl LogOpening<'_> {
 
     fn log_recovery(&self, report: &RecoveryReport) {
         let PartitionRoute { stream, partition, .. } = self.context.route.as_ref();
-        if report.bytes_cut > 0 || !report.rebuilt.is_empty() {
+        if report.bytes_cut == 0 && report.rebuilt == LACKING_IN_NEW_LOGS {
+            tracing::debug!(%stream, %partition, "new log recovered after an unclean stop");
+        } else if report.bytes_cut > 0 || !report.rebuilt.is_empty() {
             tracing::info!(%stream, %partition, bytes_cut = report.bytes_cut, rebuilt = ?report.rebuilt,
                 "log recovered after an unclean stop");
         }

@@ -29,6 +29,8 @@ const BUSY_THREADS: usize = 8;
 const PUBLISHES_AT_ONCE: usize = 32;
 /// Each look makes a server walk all partitions, so more looks would slow the recovery down.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// The defaults of the client are too short for the busy machine.
+const CALL_TIME_MAX: Duration = Duration::from_secs(60);
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(600);
 
 /// Measures recoveries of a large cluster beside a small one, and on a busy machine unless `only` is `quiet`.
@@ -131,7 +133,11 @@ impl Cluster {
 
     fn connect(&self) -> Result<Client, Failure> {
         let addresses = self.servers.iter().map(|server| server.address().to_string());
-        Ok(self.runtime.block_on(Client::builder(addresses).connect())?)
+        let patient = Client::builder(addresses)
+            .connect_timeout(CALL_TIME_MAX)
+            .request_timeout(CALL_TIME_MAX)
+            .ack_timeout(CALL_TIME_MAX);
+        Ok(self.runtime.block_on(patient.connect())?)
     }
 
     /// The median of each time, and the largest of each count.

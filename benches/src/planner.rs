@@ -1,8 +1,8 @@
 //! Runs the planner and the metadata's state machine alone, for 100 servers in five racks, with three replicas of each
 //! partition.
 //!
-//! A server fails and returns, one restarts, one joins, one is drained and one is removed. Each row of the state machine
-//! is the longest step of its kind. Raft, snapshots and the brokers' own work are not part of it.
+//! A server fails and returns, one restarts, one joins, one is drained and one is removed. Each row of the state
+//! machine is the longest step of its kind. Raft, snapshots and the brokers' own work are not part of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

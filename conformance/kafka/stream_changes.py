@@ -54,7 +54,7 @@ COMMANDS = {
 }
 # They only read a stream, name it in a rule or a position, or have a test of their own.
 OTHER_COMMANDS = {
-    *["streams alter", "partitions assign"],
+    *["streams alter", "partitions assign", "cluster moves cancel"],
     *["streams describe", "subscribe", "export", "partitions explain", "partitions producers", "bench subscribe"],
     *["groups lag", "groups seek", "groups delete", "queues seek", "cursors get", "cursors set", "cursors delete"],
     *["acl add", "acl remove", "acl list", "archive verify", "import", "bridge"],
@@ -88,7 +88,7 @@ def alterations() -> Iterator[tuple[str, str]]:
             yield from ((option, setting) for setting in re.findall(r"`([a-z-]+)`", about))
         elif word == "WORD":
             yield from ((option, value) for value in re.findall(r"`(\w+)`", about.split("One of")[1]))
-        elif option != "name":
+        elif option not in {"name", "throttle"}:
             yield from ((option, value) for value in VALUES[word])
 
 

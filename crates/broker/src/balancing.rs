@@ -6,7 +6,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use liftbridge_auth::Authorized;
-use liftbridge_metadata_raft::{ClusterState, Command, Move, MoveOrigin, MoveSelection, Part};
+use liftbridge_metadata_raft::{ClusterState, Command, Goal, Move, MoveOrigin, MoveSelection, Part};
 use liftbridge_types::BrokerId;
 use tokio::time::Instant;
 
@@ -68,18 +68,24 @@ async fn act(broker: &Broker, roles: &Roles) -> Result<(), MoveReplicasError> {
     for id in &roles.targets {
         if node.balancing.healing.lock().has_given_up_on(id) {
             broker.reach(Command::CancelMoves(MoveSelection::ToBroker(id.clone()))).await?;
-            report_ended_moves(node, id, "is down or has a slow disk");
+            report_ended_moves(node, id, "is down, or its disk is slow or full");
+            node.balancing.healing.lock().plan_again();
         }
     }
-    if node.member.metadata.state().balancing_hold().is_some() {
+    if !node.member.metadata.state().queues_moves() {
         return Ok(());
     }
     let Some(due) = node.balancing.healing.lock().take_due_plan() else { return Ok(()) };
+    if due.goal == Goal::MissingReplicas {
+        // The number of replicas is an operator's order, so nothing holds these moves.
+        let can_add = node.member.metadata.state().can_add_replicas();
+        return if can_add { carry_out(broker, due, MoveOrigin::Operator).await } else { Ok(()) };
+    }
     // Two releases can have the same feature level, so only the servers themselves can tell.
     if broker.admin().describe_servers(&Authorized::internal(())).await.state() != UpgradeState::Finalized {
         return wait_for_upgrade(broker).await;
     }
-    carry_out(broker, due).await
+    carry_out(broker, due, MoveOrigin::Balancer).await
 }
 
 async fn wait_for_upgrade(broker: &Broker) -> Result<(), MoveReplicasError> {
@@ -93,18 +99,18 @@ async fn wait_for_upgrade(broker: &Broker) -> Result<(), MoveReplicasError> {
     Ok(())
 }
 
-async fn carry_out(broker: &Broker, due: DuePlan) -> Result<(), MoveReplicasError> {
+async fn carry_out(broker: &Broker, due: DuePlan, origin: MoveOrigin) -> Result<(), MoveReplicasError> {
     let sizes = broker.admin().partition_sizes().await;
     let state = broker.node.member.metadata.state().clone();
     let mut moves = broker.admin().plan_moves(state, due, sizes).await?;
-    moves.iter_mut().for_each(|one| one.origin = MoveOrigin::Balancer);
+    moves.iter_mut().for_each(|one| one.origin = origin);
     for same_reason in moves.chunk_by(|one, next| one.reason == next.reason) {
-        let Some(first) = same_reason.first() else { continue };
-        broker.admin().queue_moves(same_reason.to_vec()).await?;
-        let named = same_reason.iter().take(NAMED_MAX).map(|Move { partition, from, to, .. }| {
+        let queued = broker.admin().queue_moves(same_reason.to_vec()).await?;
+        let Some(first) = queued.first() else { continue };
+        let named = queued.iter().take(NAMED_MAX).map(|Move { partition, from, to, .. }| {
             format!("{}/{} from {} to {}", partition.stream, partition.partition, listed(&**from), listed(&**to))
         });
-        let outcome = format!("{} moves, beginning with {}", same_reason.len(), Vec::from_iter(named).join("; "));
+        let outcome = format!("{} moves, beginning with {}", queued.len(), Vec::from_iter(named).join("; "));
         report(&broker.node, Decision { call: "Balance", reason: first.reason.name(), outcome: &outcome });
     }
     Ok(())

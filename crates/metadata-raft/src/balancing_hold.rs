@@ -51,6 +51,11 @@ impl ClusterState {
         if self.brokers.iter().any(|(_, broker)| broker.feature_level > self.feature_level) {
             return Some(BalancingHold::Upgrade);
         }
+        self.outage()
+    }
+
+    /// [`BalancingHold::ManyAway`] if that applies, even beside another hold.
+    pub fn outage(&self) -> Option<BalancingHold> {
         let keeps_any = |id| self.brokers.replicas.of(id).next().is_some();
         let away = self.brokers.iter().filter(|(id, broker)| broker.fenced && keeps_any(id)).count();
         let of = away + self.brokers.iter().filter(|(_, broker)| !broker.fenced).count();

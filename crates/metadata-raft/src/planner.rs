@@ -65,7 +65,9 @@ impl PartitionSizes {
 pub enum Goal {
     /// It only empties this drained server.
     Drain(BrokerId),
-    /// It only replaces the replicas of dead servers.
+    /// It only adds replicas to the partitions that have too few.
+    MissingReplicas,
+    /// It also replaces the replicas of dead servers.
     Healing,
     /// It also empties drained servers, separates racks and relieves disks.
     Safety,
@@ -100,6 +102,9 @@ pub fn plan(state: &ClusterState, options: &PlanOptions) -> Vec<Move> {
     for _ in 0..ROUNDS_MAX {
         let steps_before = layout.step_count;
         safety::empty_servers(&mut layout);
+        if !matches!(options.goal, Goal::Drain(_)) {
+            safety::add_missing_replicas(&mut layout);
+        }
         if matches!(options.goal, Goal::Safety | Goal::Automatic | Goal::Evenness) {
             safety::separate_racks(&mut layout);
             safety::relieve_disks(&mut layout);

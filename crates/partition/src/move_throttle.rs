@@ -8,7 +8,7 @@
 mod rate_meter;
 mod token_bucket;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZero;
 use std::time::Duration;
 
@@ -44,6 +44,8 @@ pub struct AgreedCopies {
     pub replicas: Vec<NewReplica>,
     /// How many servers send to each receiver. They share its limit equally.
     pub sender_counts: BTreeMap<BrokerId, u64>,
+    /// The receivers with a slow disk. The copies may be the cause, so they wait until it has recovered.
+    pub slow_receivers: BTreeSet<BrokerId>,
 }
 
 /// What a server has lately sent to new replicas.
@@ -87,6 +89,7 @@ pub(crate) struct ReadPush {
 #[derive(Debug, Default)]
 pub(crate) struct MoveThrottle {
     copies: BTreeMap<NewReplica, Copying>,
+    slow_receivers: BTreeSet<BrokerId>,
     /// `None` = no limit.
     buckets: Option<Buckets>,
     sent: RateMeter,
@@ -123,6 +126,7 @@ impl Buckets {
 impl MoveThrottle {
     /// Goes by this state of the metadata from now on.
     pub(crate) fn agree(&mut self, agreed: AgreedCopies, now: Duration) {
+        self.slow_receivers = agreed.slow_receivers;
         let was_idle = self.copies.is_empty();
         if was_idle && !is_recent(self.sent_at, now) {
             self.sent = RateMeter::new(now);
@@ -159,6 +163,9 @@ impl MoveThrottle {
         let Some(copying) = self.copies.get_mut(replica) else { return Allowance::Unlimited };
         let log_bytes_before = copying.log_bytes.replace(log_bytes).unwrap_or(log_bytes);
         copying.written.add(log_bytes.saturating_sub(log_bytes_before), now);
+        if self.slow_receivers.contains(&replica.server) {
+            return Allowance::WaitUntil(now.saturating_add(WAIT_MAX));
+        }
         let Copying { credit_bytes, deficit_bytes, .. } = *copying;
         if let Some(until) = self.wait_until(replica, now) {
             return Allowance::WaitUntil(until);

@@ -17,6 +17,7 @@ use liftbridge_types::{BrokerId, PartitionId, StreamId, StreamName};
 use self::agreed::agreed_moves;
 use self::estimate::Estimate;
 use crate::broker::AdminCalls;
+use crate::long_work::run_long_work;
 use crate::reports::{ReplicaSizes, ReportTopic, ServerReport};
 
 /// The most moves in one list.
@@ -70,7 +71,7 @@ impl AdminCalls<'_> {
     /// The moves that run or are queued. The caller must leave out what its client may not see.
     pub async fn list_moves(self, _request: &Authorized<()>) -> MovesReport {
         let metadata = &self.node.member.metadata;
-        let moves = agreed_moves(&metadata.state());
+        let moves = run_long_work(|| agreed_moves(&metadata.state()));
         let limit = metadata.state().balancing().bytes_per_second;
         let reports = if moves.is_empty() { BTreeMap::new() } else { self.answers_about(ReportTopic::Moves).await };
         Estimate::new(&moves, &reports, limit).report()

@@ -82,15 +82,12 @@ impl AdminCalls<'_> {
         let goal = goal_of(&command).filter(|_| before.queues_moves());
         if !is_dry_run && goal != Some(Goal::Evenness) {
             self.broker.reach(command).await?;
-            after = self.node.member.metadata.state().clone();
         }
         if let Some(goal) = goal {
+            let state = if is_dry_run { after } else { self.node.member.metadata.state().clone() };
             let due = DuePlan { goal, dead: self.node.balancing.healing.lock().dead() };
-            let planned = self.plan_moves(after, due, sizes.clone()).await?;
-            if !is_dry_run {
-                self.queue_moves(planned.clone()).await?;
-            }
-            moves.extend(planned);
+            let planned = self.plan_moves(state, due, sizes.clone()).await?;
+            moves.extend(if is_dry_run { planned } else { self.queue_moves(planned).await? });
         }
         Ok(moves.iter().map(|one| ReplicaMove::new(one, &before, &sizes)).collect())
     }
@@ -126,11 +123,14 @@ impl AdminCalls<'_> {
         planning.await.map_err(|_| MoveReplicasError::Metadata(MetadataUnavailable::ShuttingDown))
     }
 
-    pub(crate) async fn queue_moves(self, moves: Vec<Move>) -> Result<(), MoveReplicasError> {
-        for command in Command::queueing(moves) {
+    /// Returns the moves that the metadata has taken. It leaves out those whose partitions have changed meanwhile.
+    pub(crate) async fn queue_moves(self, mut moves: Vec<Move>) -> Result<Vec<Move>, MoveReplicasError> {
+        for command in Command::queueing(moves.clone()) {
             self.broker.reach(command).await?;
         }
-        Ok(())
+        let state = self.node.member.metadata.state();
+        moves.retain(|one| destination(&state, &one.partition) == one.to);
+        Ok(moves)
     }
 
     fn command_for(self, change: ReplicaChange) -> Result<Command, MoveReplicasError> {

@@ -67,12 +67,13 @@ impl AdminCalls<'_> {
             count: 1,
             text: format!(
                 "rack `{rack}` has at least half of the votes, so its loss would stop the cluster: if this lasts, \
-                 finalize the upgrade, and set `clustering.raft.voters` on every server"
+                 set `clustering.raft.voters` on every server"
             ),
         });
         let percent = self.node.balancing.disk_percent_max;
-        let filling =
-            format!("is more than {percent} % full while others have room: run `cluster rebalance`, or add space");
+        let filling = format!(
+            "is more than {percent} % full while others have room: add space if `cluster rebalance` moves nothing"
+        );
         let disks = [
             of_disks(PlacementTroubleKind::DiskSpace, &filling_disks, &filling),
             of_disks(
@@ -90,6 +91,10 @@ impl AdminCalls<'_> {
     }
 
     fn breaches(self) -> Breaches {
+        // Votes cannot move yet, and a rolling upgrade waits for a healthy cluster after each server.
+        if !self.node.member.metadata.state().queues_moves() {
+            return Breaches::default();
+        }
         let index = self.node.member.agreement.carried_out();
         let mut known = self.node.balancing.breaches.lock();
         known.take_if(|known| known.index != index);

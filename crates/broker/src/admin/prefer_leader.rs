@@ -20,8 +20,8 @@ impl AdminCalls<'_> {
         let PreferLeader { stream, partition, leader } = request.into_request();
         let (partition, agreed) =
             self.broker.agreed_partition(&stream, partition).ok_or(PreferLeaderError::NotFound)?;
-        let Some(preferred) = agreed.replicas.iter().find(|replica| replica.as_str() == leader).cloned() else {
-            return Err(PreferLeaderError::NoReplica { leader, replicas: agreed.replicas.to_vec() });
+        let Some(preferred) = agreed.staying().find(|replica| replica.as_str() == leader).cloned() else {
+            return Err(PreferLeaderError::NoReplica { leader, replicas: agreed.staying().cloned().collect() });
         };
         let command = Command::PreferLeader(metadata::PreferLeader { partition, leader: preferred });
         self.broker.reach(command).await.map_err(|error| {

@@ -208,7 +208,8 @@ pub enum MoveReplicasError {
     Minimum(MinimumAboveReplicas),
     /// The cluster would stop together with the drained servers.
     #[error(
-        "without `{id}` too few servers would be left for a majority: first add a server, or start or remove those that are down"
+        "without `{id}` too few servers would be left for a majority: first add a server, or remove \
+         those that are drained or down"
     )]
     NoMajorityLeft {
         /// The server to drain.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use liftbridge_metadata_raft::ClusterState;
+use liftbridge_metadata_raft::{ClusterState, DiskSpeed};
 use liftbridge_partition::{AgreedCopies, NewReplica};
 use liftbridge_types::BrokerId;
 
@@ -32,6 +32,8 @@ fn copies_sent_by(state: &ClusterState, me: &BrokerId) -> AgreedCopies {
         }
     }
     senders.retain(|_, leaders| leaders.contains(me));
+    let is_slow = |id: &&BrokerId| state.brokers().get(id).is_some_and(|broker| broker.disk.speed != DiskSpeed::Normal);
+    let slow_receivers = senders.keys().copied().filter(is_slow).cloned().collect();
     let sender_counts = senders.into_iter().map(|(server, leaders)| (server.clone(), leaders.len() as u64)).collect();
-    AgreedCopies { bytes_per_second: state.balancing().bytes_per_second, replicas, sender_counts }
+    AgreedCopies { bytes_per_second: state.balancing().bytes_per_second, replicas, sender_counts, slow_receivers }
 }

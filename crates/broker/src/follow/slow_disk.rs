@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use liftbridge_commitlog::Storage;
-use liftbridge_metadata_raft::{DiskSpeed, Part};
+use liftbridge_metadata_raft::{ClusterState, DiskSpeed, Part};
 use liftbridge_partition::spawn_blocking;
 use tokio::task::JoinHandle;
 
@@ -41,10 +41,19 @@ pub(crate) async fn check_disk_speed(node: Weak<Node>, timeout: Duration) {
         }
         // Every change of the metadata would wait for this disk.
         let is_controller = member.raft_status.borrow().part == Part::Controller;
-        if is_controller && speed != DiskSpeed::Normal && member.is_disk_marked() {
+        if is_controller
+            && speed != DiskSpeed::Normal
+            && member.is_disk_marked()
+            && has_normal_voter(&member.metadata.state())
+        {
             member.metadata.resign();
         }
     }
+}
+
+/// Without such a voter, the role of the controller would go round in circles.
+fn has_normal_voter(state: &ClusterState) -> bool {
+    state.nodes().iter().any(|(_, node)| node.voter && state.brokers().has_normal_disk(&node.broker))
 }
 
 fn log_change(before: DiskSpeed, speed: DiskSpeed, directory: &str, timeout: Duration) {

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use liftbridge_metadata_raft::{BalancingHold, ClusterState, Goal, LogIndex};
+use liftbridge_metadata_raft::{ClusterState, Goal, LogIndex};
 use liftbridge_types::{BrokerId, BrokerIncarnation};
 
 // A shorter `clustering.balancing.delay` takes the place of each of these times.
@@ -15,8 +15,10 @@ const QUIET_FOR_SAFETY: Duration = Duration::from_secs(5);
 const QUIET_FOR_EVENNESS: Duration = Duration::from_secs(60);
 /// How often the same goal is planned again.
 const PLAN_INTERVAL: Duration = Duration::from_secs(60);
-/// How long moves wait for a server that is down or has a slow disk.
-const TARGET_PATIENCE: Duration = Duration::from_secs(30);
+/// How long moves wait for a server that is down.
+const PATIENCE_WHEN_DOWN: Duration = Duration::from_secs(30);
+/// How long they wait for a slow disk. It may only have been overloaded by their copies.
+const PATIENCE_WHEN_SLOW: Duration = Duration::from_secs(600);
 
 /// A plan that is due.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +48,7 @@ pub(crate) struct Healing {
     servers: BTreeMap<BrokerId, Since<Condition>>,
     /// When too many servers were last away.
     last_outage: Duration,
+    is_held: bool,
     last_cancellation: Option<LogIndex>,
     /// The moves that an operator has cancelled are not planned again before this time.
     cancelled_until: Duration,
@@ -60,6 +63,7 @@ impl Healing {
             now: Duration::ZERO,
             servers: BTreeMap::new(),
             last_outage: Duration::ZERO,
+            is_held: true,
             last_cancellation: None,
             cancelled_until: Duration::ZERO,
             last_plan: None,
@@ -77,18 +81,17 @@ impl Healing {
             };
             if self.servers.get(id).is_none_or(|seen| seen.value != value) {
                 self.servers.insert(id.clone(), Since { value, since: now });
+                self.last_plan = None;
             }
         }
         let cancellation = state.moves_cancelled_at();
         if self.last_cancellation.replace(cancellation).is_some_and(|known| known != cancellation) {
             self.cancelled_until = now.saturating_add(self.delay);
         }
-        if let Some(hold) = state.balancing_hold() {
-            self.last_plan = None;
-            // After an outage the servers return one by one. The last ones get the whole delay for that.
-            if matches!(hold, BalancingHold::ManyAway { .. }) {
-                self.last_outage = now;
-            }
+        self.is_held = state.balancing_hold().is_some();
+        // After an outage the servers return one by one. The last ones get the whole delay for that.
+        if state.outage().is_some() {
+            self.last_outage = now;
         }
     }
 
@@ -111,28 +114,39 @@ impl Healing {
 
     /// Whether moves to this server should end.
     pub(crate) fn has_given_up_on(&self, id: &BrokerId) -> bool {
-        self.servers
-            .get(id)
-            .is_some_and(|seen| !matches!(seen.value, Condition::Well(_)) && self.has_lasted(seen, TARGET_PATIENCE))
+        self.servers.get(id).is_some_and(|seen| match seen.value {
+            Condition::Well(_) => false,
+            Condition::BadDisk => self.has_lasted(seen, PATIENCE_WHEN_SLOW),
+            Condition::Fenced => self.has_lasted(seen, PATIENCE_WHEN_DOWN),
+        })
     }
 
-    /// The plan to make now, if one is due. The caller has checked that nothing holds balancing.
+    /// Makes the next plan due at once.
+    pub(crate) fn plan_again(&mut self) {
+        self.last_plan = None;
+    }
+
+    /// The plan to make now, if one is due. Missing replicas are added even if balancing is off.
     pub(crate) fn take_due_plan(&mut self) -> Option<DuePlan> {
-        let goal = if self.now < self.cancelled_until || !self.is_quiet_for(QUIET_FOR_SAFETY) {
+        let dead = self.dead();
+        let only_heals = self.now < self.cancelled_until || !self.is_quiet_for(QUIET_FOR_SAFETY);
+        let goal = if self.is_held || only_heals && dead.is_empty() {
+            Goal::MissingReplicas
+        } else if only_heals {
             Goal::Healing
         } else if self.waits_for().is_some() {
             Goal::Safety
         } else {
             Goal::Automatic
         };
-        let due = DuePlan { goal, dead: self.dead() };
+        let due = DuePlan { goal, dead };
         let is_done =
             self.last_plan.as_ref().is_some_and(|last| last.value == due && !self.has_lasted(last, PLAN_INTERVAL));
         if is_done {
             return None;
         }
         self.last_plan = Some(Since { value: due.clone(), since: self.now });
-        Some(due).filter(|due| due.goal != Goal::Healing || !due.dead.is_empty())
+        Some(due)
     }
 
     fn is_quiet_for(&self, time: Duration) -> bool {
@@ -197,7 +211,10 @@ mod tests {
     fn safety_comes_soon_and_evenness_once_a_minute() {
         let mut watched = Watched::new();
         let goals = [4, 5, 59, 60, 119, 120].map(|second| watched.at(second).take_due_plan().map(|due| due.goal));
-        assert_eq!(goals, [None, Some(Goal::Safety), None, Some(Goal::Automatic), None, Some(Goal::Automatic)]);
+        assert_eq!(
+            goals,
+            [Some(Goal::MissingReplicas), Some(Goal::Safety), None, Some(Goal::Automatic), None, Some(Goal::Automatic)]
+        );
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! The broker configs that throttle reassignments. All of them, on every broker, stand for the cluster's one limit
 //! for moves.
 
-use liftbridge_auth::Kind;
+use liftbridge_auth::{Action, Kind};
 use liftbridge_broker::SetBalancing;
+use liftbridge_gate::Need;
 use liftbridge_kafka_codec::ErrorCode;
 
 use crate::failure::Failure;
@@ -27,7 +28,8 @@ pub(super) fn limit(client: &Client) -> Option<u64> {
 pub(super) fn check(client: &Client, changes: &[BrokerChange<'_>]) -> Result<Option<SetBalancing>, Failure> {
     let bytes_per_second = wanted_limit(changes)?;
     // Kafka's tool deletes the throttles after every reassignment, also for a user with rights only on the topic.
-    if bytes_per_second.is_none_or(|wanted| wanted == NO_LIMIT && limit(client).is_none()) {
+    let can_lift = limit(client).is_some() && client.caller.may(Need::on_cluster(Action::MoveReplicas));
+    if bytes_per_second.is_none_or(|wanted| wanted == NO_LIMIT && !can_lift) {
         return Ok(None);
     }
     let request = SetBalancing { bytes_per_second, ..Default::default() };

@@ -3,9 +3,11 @@
 use std::collections::{HashMap, HashSet};
 
 use futures_util::future::join_all;
+use liftbridge_auth::Action;
 use liftbridge_broker::{
     AgreedPartition, Broker, CancelMoves, Move, MoveReason, MoveReplicas, MoveStage, ReplicaChange,
 };
+use liftbridge_gate::Need;
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::alter_partition_reassignments::{
     self, ReassignablePartitionResponse, ReassignableTopic, ReassignableTopicResponse,
@@ -126,10 +128,12 @@ pub(super) async fn assign(
 ) -> Result<(), Failure> {
     let planned = move_of(broker, place);
     let agreed = partition_of(client, place)?;
+    // Automatic balancing would move a partition that is in the right place only by chance.
+    let can_pin = broker.kafka().balancing().is_on && client.caller.may(Need::on(Action::MoveReplicas, place.0));
     let is_assigned = match planned {
         // The cluster may drop a move that it has planned itself.
         Some(it) => it.reason == MoveReason::Requested && it.to.iter().map(BrokerId::as_str).eq(&replicas),
-        None => agreed.staying().map(BrokerId::as_str).eq(&replicas),
+        None => !can_pin && agreed.staying().map(BrokerId::as_str).eq(&replicas),
     };
     if is_assigned {
         return Ok(());

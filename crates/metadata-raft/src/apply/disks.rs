@@ -16,15 +16,9 @@ impl ClusterState {
     pub(crate) fn set_disk(&mut self, index: LogIndex, command: &SetDisk) -> Result<Vec<ClusterEvent>, Rejection> {
         let SetDisk { broker: life, disk } = command;
         let broker = self.brokers.get_mut(&life.id).filter(|broker| broker.incarnation == life.incarnation);
-        let before = std::mem::replace(&mut broker.ok_or(Rejection::Stale)?.disk, *disk);
-        // A replica on a slow disk is kept out of sync, so a move to it would not end either.
-        Ok(if disk.is_full || disk.speed == DiskSpeed::Slow {
-            self.cancel_moves(index, &MoveSelection::ToBroker(life.id.clone()))
-        } else if disk.takes_replicas() && !before.takes_replicas() {
-            self.add_missing_replicas(index)
-        } else {
-            Vec::new()
-        })
+        broker.ok_or(Rejection::Stale)?.disk = *disk;
+        // Moves to a slow disk stay, because their copies may be what slows it down.
+        Ok(if disk.is_full { self.cancel_moves(index, &MoveSelection::ToBroker(life.id.clone())) } else { Vec::new() })
     }
 
     /// Completes the moves that wait only for a staying replica on a slow disk. Its leader keeps it out of sync.
@@ -95,9 +89,8 @@ mod tests {
     }
 
     #[test]
-    fn a_move_to_a_slow_disk_ends_and_the_old_replica_stays() {
+    fn a_move_to_a_slow_disk_keeps_what_it_has_copied() {
         let cluster = moving(["1", "2", "4"], "4");
-        cluster.check("s", "1: 1 2 3 / 1 2 3");
-        assert!(cluster.state.moves().is_empty());
+        cluster.check("s", "1: 1 2 4 3 / 1 2 3");
     }
 }

@@ -44,8 +44,9 @@ impl ClusterState {
         for one in moves {
             let is_automatic = one.origin == MoveOrigin::Balancer;
             let is_for_evenness = one.reason == MoveReason::Evenness;
-            let is_pinned = self.placement.pinned.contains(&one.partition.key());
-            if !self.still_fits(&one) || is_automatic && (!may_balance || is_for_evenness && is_pinned) {
+            let is_taken = self.placement.pinned.contains(&one.partition.key())
+                || self.moves().get(one.partition.stream_id, one.partition.partition).is_some();
+            if !self.still_fits(&one) || is_automatic && (!may_balance || is_for_evenness && is_taken) {
                 continue;
             }
             if is_for_evenness {
@@ -141,6 +142,14 @@ impl ClusterState {
         starting.into_iter().flat_map(|one| self.start_move(index, one)).collect()
     }
 
+    /// The replica that must be in sync before this queued move starts. The start would delete a departing replica
+    /// that only lacks the seconds of a restart, and the move could not end without a staying one.
+    pub fn replica_awaited_by<'a>(&self, one: &'a Move) -> Option<&'a BrokerId> {
+        let partition = self.partition(&one.partition).ok().filter(|_| one.reason.can_wait())?;
+        let can_catch_up = |id| self.brokers.get(id).is_some_and(|it| it.fenced || it.disk.takes_replicas());
+        one.from.iter().find(|id| !partition.isr.contains(id) && can_catch_up(*id))
+    }
+
     pub(crate) fn cancel_moves(&mut self, index: LogIndex, selection: &MoveSelection) -> Vec<ClusterEvent> {
         let cancelled = self.placement.moves.take(|one| selection.has(one));
         if cancelled.is_empty() {
@@ -149,9 +158,8 @@ impl ClusterState {
         if !matches!(selection, MoveSelection::ToBroker(_) | MoveSelection::QueuedAutomatic) {
             self.placement.cancelled_at = index;
         }
-        let mut events = self.turn_back(index, cancelled);
-        events.extend(self.add_missing_replicas(index));
-        events
+        // The controller plans a replica that is missing now. Only it knows the sizes, and so where one would fit.
+        self.turn_back(index, cancelled)
     }
 
     /// Gives the partitions of moves that were taken from the list their old replicas again.
@@ -205,8 +213,12 @@ fn way_back(one: &Move, partition: &Partition, brokers: &Brokers) -> Vec<BrokerI
     }
     let missing = one.to.len().saturating_sub(replicas.len());
     replicas.extend(arrived.take(missing).cloned());
-    // If no old replica is left, or the stream has fewer replicas by now, there is nothing to go back to.
-    if replicas.is_empty() || replicas.len() > one.to.len() { one.to.to_vec() } else { replicas }
+    if replicas.len() > one.to.len() {
+        // The stream has fewer replicas by now.
+        replicas.sort_by_key(|id| (partition.leader.as_ref() != Some(id), !is_whole(id)));
+        replicas.truncate(one.to.len());
+    }
+    if replicas.is_empty() { one.to.to_vec() } else { replicas }
 }
 
 /// One of the counts that `moves_per_server` limits.
@@ -256,9 +268,13 @@ impl<'a> Copies<'a> {
             count < state.balancing().moves_per_server.get()
         };
         let can_send = |partition: &'a Partition| {
-            partition.loss.is_none() && partition.leader.as_ref().is_some_and(|id| has_room(Direction::From(id)))
+            state.replica_awaited_by(one).is_none()
+                && partition.loss.is_none()
+                && partition.leader.as_ref().is_some_and(|id| has_room(Direction::From(id)))
         };
-        let can_start = one.arriving().all(|id| has_room(Direction::To(id)) && state.brokers.is_serving(id))
+        let can_receive =
+            |id| state.brokers.get(id).is_some_and(|broker| !broker.fenced && broker.disk.takes_replicas());
+        let can_start = one.arriving().all(|id| has_room(Direction::To(id)) && can_receive(id))
             && state.partition(&one.partition).is_ok_and(can_send);
         if can_start {
             self.count(one);

@@ -55,9 +55,15 @@ impl ClusterState {
     fn replace_replicas(&mut self, index: LogIndex, gone: &BrokerId) -> Vec<ClusterEvent> {
         let to_it = self.placement.moves.take(|one| one.arriving().any(|id| id == gone));
         let mut events = self.turn_back(index, to_it);
-        // The other moves go on without it.
+        // The other moves go on without it. Their partitions lack a copy now, so nothing may hold them back.
         for one in self.placement.moves.take(|one| one.from.contains(gone)) {
-            self.placement.moves.insert(Move { from: all_but(&one.from, gone), to: all_but(&one.to, gone), ..one });
+            self.placement.moves.insert(Move {
+                from: all_but(&one.from, gone),
+                to: all_but(&one.to, gone),
+                reason: MoveReason::DeadServer,
+                origin: MoveOrigin::Operator,
+                ..one
+            });
         }
         let mut replacements = Replacements::new(&self.brokers);
         let mut changed = Vec::new();

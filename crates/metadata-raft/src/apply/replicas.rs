@@ -5,7 +5,7 @@ use liftbridge_types::StreamName;
 
 use crate::cluster_event::ClusterEvent;
 use crate::cluster_state::ClusterState;
-use crate::command::{AssignReplicas, DrainBroker, MoveSelection, REPAIRS_LEVEL, ReplicaCount, SetReplicaCount};
+use crate::command::{AssignReplicas, DrainBroker, REPAIRS_LEVEL, ReplicaCount, SetReplicaCount};
 use crate::log_index::LogIndex;
 use crate::planner::{missing_replicas, surplus_replicas};
 use crate::rejection::Rejection;
@@ -122,11 +122,10 @@ impl ClusterState {
         if !self.queues_moves() {
             return Ok(if *drained { self.legacy_drain(index, id) } else { Vec::new() });
         }
-        if *drained {
-            return Ok(self.cancel_moves(index, &MoveSelection::ToBroker(id.clone())));
-        }
-        let is_of_drain = |one: &Move| one.reason == MoveReason::Drain && one.departing().any(|from| from == id);
-        let cancelled = self.placement.moves.take(is_of_drain);
+        let cancelled = self.placement.moves.take(|one| match drained {
+            true => one.arriving().any(|to| to == id),
+            false => one.reason == MoveReason::Drain && one.departing().any(|from| from == id),
+        });
         let mut events = self.turn_back(index, cancelled);
         events.extend(self.add_missing_replicas(index));
         Ok(events)

@@ -11,7 +11,10 @@ use crate::cluster_state::ClusterState;
 use crate::state::{Load, Move, MoveOrigin, MoveReason, MoveStage, Partition, PartitionKey, Stream};
 
 /// No move fills a disk further than this, whatever its reason.
-pub(super) const FILL_PERCENT_MAX: u8 = 97;
+pub(super) const FILL_PERCENT_MAX: u8 = 95;
+
+/// Two disks that are equally full can differ by this much in the metadata.
+const REPORTED_STEP_PERCENT: u8 = 2;
 
 /// One partition in the plan.
 pub(super) struct Entry<'a> {
@@ -30,7 +33,7 @@ pub(super) struct Entry<'a> {
 
 /// One stream in the plan.
 pub(super) struct StreamEntries<'a> {
-    agreed: &'a Stream,
+    pub(super) agreed: &'a Stream,
     /// The positions of its partitions in [`Layout::entries`].
     pub(super) entries: Range<usize>,
 }
@@ -79,10 +82,12 @@ impl<'a> Layout<'a> {
         }
         let under_way = self.state.moves().get(stream.id, number);
         if let Some(one) = under_way {
-            self.servers
-                .numbers(one.arriving())
-                .into_iter()
-                .for_each(|to| self.change_disk(to, bytes, u64::saturating_add));
+            for to in self.servers.numbers(one.arriving()) {
+                self.change_disk(to, bytes, u64::saturating_add);
+                if one.stage == MoveStage::Running {
+                    self.servers[to].arriving_bytes = self.servers[to].arriving_bytes.saturating_add(bytes);
+                }
+            }
             self.servers
                 .numbers(one.departing())
                 .into_iter()
@@ -99,8 +104,26 @@ impl<'a> Layout<'a> {
             replicas,
             bytes,
             is_fixed,
-            reason: None,
+            reason: under_way.and_then(|one| self.better_reason(one)),
         });
+    }
+
+    /// Why a server must lose all its replicas in this plan, if it must.
+    pub(super) fn reason_to_empty(&self, server: ServerNumber) -> Option<MoveReason> {
+        let server = &self.servers[server];
+        match &self.options.goal {
+            Goal::Drain(id) => (server.id == *id).then_some(MoveReason::Drain),
+            Goal::MissingReplicas => None,
+            _ if server.is_fenced && self.options.dead.contains(&server.id) => Some(MoveReason::DeadServer),
+            Goal::Healing => None,
+            _ => server.is_drained.then_some(MoveReason::Drain),
+        }
+    }
+
+    /// A queued move that leaves a dead or drained server must not go on waiting for that server.
+    fn better_reason(&self, one: &Move) -> Option<MoveReason> {
+        let reason = self.servers.numbers(one.departing()).into_iter().filter_map(|it| self.reason_to_empty(it)).min();
+        reason.filter(|_| one.stage == MoveStage::Queued && one.reason.can_wait())
     }
 
     fn change_disk(&mut self, server: ServerNumber, bytes: u64, change: fn(u64, u64) -> u64) {
@@ -123,11 +146,15 @@ impl<'a> Layout<'a> {
         self.options.disk_percent_max.saturating_sub(DISK_MARGIN_PERCENT)
     }
 
-    /// How far a move for evenness may fill a disk. If no disk has room, they may as well be even.
+    /// How far a move for evenness may fill a disk. If no disk has room, a little further than the emptiest one.
     pub(super) fn evenness_percent(&self) -> u8 {
-        let has_any_room =
-            self.servers.takers().any(|number| self.servers[number].stays_within(self.roomy_percent(), 0));
-        if has_any_room { self.roomy_percent() } else { FILL_PERCENT_MAX }
+        let known = Vec::from_iter(self.servers.takers().filter_map(|it| self.servers[it].disk.space));
+        let has_any_within = |percent: &u8| known.iter().any(|space| !space.exceeds(*percent, 0));
+        match (self.roomy_percent()..FILL_PERCENT_MAX).find(has_any_within) {
+            Some(emptiest) if emptiest == self.roomy_percent() => emptiest,
+            Some(emptiest) => FILL_PERCENT_MAX.min(emptiest + REPORTED_STEP_PERCENT),
+            None => FILL_PERCENT_MAX,
+        }
     }
 
     /// Makes the servers' `in_stream` count this stream.
@@ -151,6 +178,17 @@ impl<'a> Layout<'a> {
         self.servers[from].bytes = self.servers[from].bytes.saturating_sub(bytes);
         self.servers[to].bytes = self.servers[to].bytes.saturating_add(bytes);
         self.change_disk(from, bytes, u64::saturating_sub);
+        self.change_disk(to, bytes, u64::saturating_add);
+    }
+
+    /// Gives a partition one more replica.
+    pub(super) fn add_replica(&mut self, at: usize, to: ServerNumber) {
+        self.begin_step(at, MoveReason::ReplicaCount);
+        let entry = &mut self.entries[at];
+        let bytes = entry.bytes;
+        entry.replicas.push(to);
+        self.servers[to].change(|load| &mut load.hosted, i32::from(!entry.agreed.paused));
+        self.servers[to].bytes = self.servers[to].bytes.saturating_add(bytes);
         self.change_disk(to, bytes, u64::saturating_add);
     }
 
@@ -181,8 +219,10 @@ impl<'a> Layout<'a> {
             let before = target(self.state, &self.servers, stream, entry.number);
             // The order of the followers means nothing.
             let is_same =
-                before.first() == entry.replicas.first() && before.iter().all(|it| entry.replicas.contains(it));
-            (!is_same).then(|| Move {
+                before.first() == entry.replicas.first() && entry.replicas.iter().all(|it| before.contains(it));
+            let has_better_reason =
+                self.state.moves().get(stream.id, entry.number).is_some_and(|one| self.better_reason(one).is_some());
+            (!is_same || has_better_reason).then(|| Move {
                 partition: stream.name_of(entry.number),
                 from: entry.agreed.staying().cloned().collect(),
                 to: self.servers.ids(&entry.replicas).collect(),

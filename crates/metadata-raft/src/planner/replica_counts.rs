@@ -51,6 +51,13 @@ pub(crate) fn place(brokers: &Brokers, replica_count: usize, partitions: u32) ->
     placements
 }
 
+impl ClusterState {
+    /// Whether a partition has too few replicas although a server could take one.
+    pub fn can_add_replicas(&self) -> bool {
+        !missing_replicas(self).is_empty()
+    }
+}
+
 /// The moves that add the missing replicas of all partitions, as far as there are servers for them.
 pub(crate) fn missing_replicas(state: &ClusterState) -> Vec<Move> {
     let mut servers = Servers::new(&state.brokers);

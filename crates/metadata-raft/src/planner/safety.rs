@@ -3,22 +3,13 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::Goal;
 use super::layout::{FILL_PERCENT_MAX, Layout};
-use super::servers::{Server, ServerNumber};
+use super::servers::ServerNumber;
 use crate::state::MoveReason;
 
 /// Moves the replicas of dead and drained servers to others. A replica stays if no server can take it.
 pub(super) fn empty_servers(layout: &mut Layout<'_>) {
-    let options = layout.options;
-    let reason_of = |server: &Server| match &options.goal {
-        Goal::Drain(id) => (server.id == *id).then_some(MoveReason::Drain),
-        _ if server.is_fenced && options.dead.contains(&server.id) => Some(MoveReason::DeadServer),
-        Goal::Healing => None,
-        _ => server.is_drained.then_some(MoveReason::Drain),
-    };
-    let reasons =
-        BTreeMap::from_iter(layout.servers.all().filter_map(|it| Some((it, reason_of(&layout.servers[it])?))));
+    let reasons = BTreeMap::from_iter(layout.servers.all().filter_map(|it| Some((it, layout.reason_to_empty(it)?))));
     for at in 0..layout.entries.len() {
         for position in 0..layout.entries[at].replicas.len() {
             let from = layout.entries[at].replicas[position];
@@ -34,6 +25,19 @@ pub(super) fn empty_servers(layout: &mut Layout<'_>) {
             if let Some(to) = successor(layout, at, &others) {
                 layout.shift(at, from, to, reason);
             }
+        }
+    }
+}
+
+/// Adds the replicas that are missing because their first server has failed them.
+pub(super) fn add_missing_replicas(layout: &mut Layout<'_>) {
+    for at in 0..layout.entries.len() {
+        let stream = layout.entries[at].stream;
+        let wanted = layout.streams[stream].agreed.replica_count as usize;
+        while layout.entries[at].replicas.len() < wanted && layout.entries[at].agreed.leader.is_some() {
+            layout.turn_to(stream);
+            let Some(to) = successor(layout, at, &layout.entries[at].replicas) else { break };
+            layout.add_replica(at, to);
         }
     }
 }
@@ -78,7 +82,7 @@ pub(super) fn relieve_disks(layout: &mut Layout<'_>) {
     for from in layout.servers.all() {
         let roomy =
             Vec::from_iter(layout.servers.takers().filter(|it| layout.servers[*it].stays_within(roomy_percent, 0)));
-        if roomy.is_empty() || layout.servers[from].stays_within(layout.options.disk_percent_max, 0) {
+        if roomy.is_empty() || !layout.servers[from].is_surely_beyond(layout.options.disk_percent_max) {
             continue;
         }
         let helps = |at: &usize| {

@@ -31,6 +31,8 @@ pub(super) struct Server {
     pub(super) in_stream: Load,
     /// The known size of its replicas.
     pub(super) bytes: u64,
+    /// The size of the replicas that it is receiving. Its disk counts them whole, and their copied part once more.
+    pub(super) arriving_bytes: u64,
 }
 
 impl Server {
@@ -45,6 +47,14 @@ impl Server {
     /// Whether its disk stays within this share with `added_bytes` more. A disk of unknown size does.
     pub(super) fn stays_within(&self, percent: u8, added_bytes: u64) -> bool {
         self.disk.space.is_none_or(|space| !space.exceeds(percent, added_bytes))
+    }
+
+    /// Whether its disk is beyond this share even without the replicas that it is receiving.
+    pub(super) fn is_surely_beyond(&self, percent: u8) -> bool {
+        self.disk.space.is_some_and(|mut space| {
+            space.used_bytes = space.used_bytes.saturating_sub(self.arriving_bytes);
+            space.exceeds(percent, 0)
+        })
     }
 
     /// Changes a count in both of its loads.
@@ -72,6 +82,7 @@ impl Servers {
             load: broker.load,
             in_stream: Load::default(),
             bytes: 0,
+            arriving_bytes: 0,
         };
         Self(brokers.iter().enumerate().map(server).collect())
     }

@@ -133,6 +133,14 @@ fn servers_whose_disks_are_all_beyond_the_limit_still_become_even() {
     ["1", "2"].into_iter().for_each(|id| cluster.set_disk(id, disk(90 * GIB, 100 * GIB)));
     reach(&mut cluster, &PlanOptions::default());
     assert_eq!(hosted(&cluster), [2, 2]);
+    cluster.join("-");
+    cluster.set_disk("3", disk(93 * GIB, 100 * GIB));
+    assert_eq!(plan(&cluster.state, &PlanOptions::default()), [], "the fullest disk gets nothing");
+    cluster.create("t", 4, 1);
+    cluster.set_disk("3", disk(90 * GIB, 100 * GIB));
+    cluster.join("-");
+    reach(&mut cluster, &PlanOptions::default());
+    assert_eq!(hosted(&cluster), [2; 4], "a disk of unknown size is not the emptiest");
 }
 
 #[test]
@@ -146,6 +154,32 @@ fn only_an_operator_undoes_the_choice_of_an_operator() {
     assert_eq!(reach(&mut cluster, &PlanOptions { goal: Goal::Automatic, ..PlanOptions::default() }), []);
     reach(&mut cluster, &PlanOptions::default());
     assert_eq!(preferred(&cluster), [1, 1]);
+}
+
+#[test]
+fn a_missing_replica_is_not_copied_again_to_a_disk_that_it_has_filled() {
+    let mut cluster = Cluster::in_racks("---");
+    cluster.create("s", 1, 2);
+    cluster.done(Command::SetReplicaCount(crate::SetReplicaCount { name: crate::test_commands::name("s"), count: 3 }));
+    cluster.set_disk("3", Disk { is_full: true, ..Disk::default() });
+    cluster.set_disk("3", disk(50 * GIB, 100 * GIB));
+    let options = PlanOptions { goal: Goal::MissingReplicas, ..sized(&cluster, |_| 80 * GIB) };
+    reach(&mut cluster, &options);
+    assert_eq!(hosted(&cluster), [1, 1, 0]);
+    cluster.set_disk("3", disk(50 * GIB, 200 * GIB));
+    reach(&mut cluster, &options);
+    assert_eq!(hosted(&cluster), [1, 1, 1]);
+}
+
+#[test]
+fn a_copy_that_is_half_done_is_not_sent_elsewhere() {
+    let mut cluster = Cluster::in_racks("---");
+    cluster.create("s", 1, 1);
+    cluster.drain("1");
+    let options = sized(&cluster, |_| 18 * GIB);
+    cluster.done(Command::QueueMoves(plan(&cluster.state, &options)));
+    cluster.set_disk("2", disk(69 * GIB, 100 * GIB));
+    assert_eq!(plan(&cluster.state, &options), []);
 }
 
 #[test]
@@ -239,7 +273,7 @@ proptest! {
         reach(&mut cluster, &options);
         for ((_, then), (_, now)) in before.brokers.iter().zip(cluster.state.brokers.iter()) {
             let space = now.disk.space.unwrap();
-            prop_assert!(space.used_bytes <= then.disk.space.unwrap().used_bytes || !space.exceeds(97, 0));
+            prop_assert!(space.used_bytes <= then.disk.space.unwrap().used_bytes || !space.exceeds(95, 0));
         }
         prop_assert!(Breaches::of(&cluster.state, 85).crowded_count <= Breaches::of(&before, 85).crowded_count);
     }

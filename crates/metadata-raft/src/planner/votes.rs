@@ -68,6 +68,8 @@ pub(crate) fn choose_voters(
         0 => left.len(),
         // Two voters need each other. A drained third one does no harm when it stops, and helps until then.
         2 => FAULT_TOLERANT_COUNT,
+        // The only vote would put the whole cluster on one disk.
+        1 if left.len() >= FAULT_TOLERANT_COUNT => FAULT_TOLERANT_COUNT,
         undrained => undrained,
     };
     let mut chosen = BTreeSet::new();

@@ -65,7 +65,10 @@ impl RaftNode {
         let recent = self.now.saturating_sub(SURE_FOR);
         let is_near = |id: &u64| self.contacts.get(id).is_some_and(|heard| *heard >= recent);
         let candidates = voters.into_iter().filter(|id| *id != self.id()).filter(is_near);
-        let furthest = candidates.max_by_key(|id| self.raw.raft.prs().get(*id).map(|progress| progress.matched));
+        // A successor with a slow disk would resign in its turn.
+        let is_normal = |id: u64| self.broker_of(id).is_some_and(|it| self.state.read().brokers().has_normal_disk(&it));
+        let matched = |id: u64| self.raw.raft.prs().get(id).map(|progress| progress.matched);
+        let furthest = candidates.max_by_key(|id| (is_normal(*id), matched(*id)));
         if let Some(successor) = furthest {
             self.raw.transfer_leader(successor);
         }

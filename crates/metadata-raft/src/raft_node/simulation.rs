@@ -151,8 +151,6 @@ impl World {
             self.run_until("all servers have joined", |world| world.is_member(number));
         }
         self.run_until("all servers serve", |world| world.is_settled(servers));
-        let knows_voters = |world: &Self, number| world.state_of(number).nodes == world.state_of(1).nodes;
-        self.run_until("all servers know the voters", |world| (2..=servers).all(|number| knows_voters(world, number)));
     }
 
     pub(crate) fn found(&mut self) {

@@ -217,6 +217,7 @@ fn check_set_back(snapshot_threshold: u64, streams: usize, has_digests: bool) {
     let first = world.controller().unwrap();
     let mut others = (1..=3).filter(|number| *number != first);
     let (second, third) = (others.next().unwrap(), others.next().unwrap());
+    world.run_until("it knows the voters", |world| world.state_of(second).nodes == world.state_of(first).nodes);
     world.crash(second);
     let backup = backup_of(&world, second);
     world.start(second);
@@ -321,6 +322,22 @@ fn a_controller_that_takes_its_leave_hands_over_at_once() {
     let since = world.now;
     world.run_until("another one controls", |world| world.controller().is_some_and(|controller| controller != first));
     assert!(world.now - since <= Duration::from_millis(300), "{:?}", world.now - since);
+}
+
+#[test]
+fn a_controller_hands_over_to_a_voter_with_a_normal_disk() {
+    for slow_position in 0..2 {
+        let mut world = World::of(9, 3);
+        let first = world.controller().unwrap();
+        let mut others = Vec::from_iter(world.servers.keys().copied().filter(|id| *id != first));
+        let slow = crate::test_commands::broker(&others.remove(slow_position).to_string());
+        let node = world.servers.get_mut(&first).unwrap().node.as_mut().unwrap();
+        node.state
+            .change(node.applied, |state| state.brokers.get_mut(&slow).unwrap().disk.speed = crate::DiskSpeed::Slow);
+        node.resign();
+        let successor = node.broker_of(node.raw.raft.lead_transferee.unwrap()).unwrap();
+        assert_eq!(successor.as_str(), others[0].to_string());
+    }
 }
 
 /// A fenced broker comes back only when it has carried out every entry, and no command may follow for a long time.

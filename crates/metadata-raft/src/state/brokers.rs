@@ -108,6 +108,11 @@ impl Brokers {
         })
     }
 
+    /// Whether the broker sends heartbeats, and its disk is marked neither as slow nor as hung.
+    pub fn has_normal_disk(&self, id: &BrokerId) -> bool {
+        self.get(id).is_some_and(|broker| !broker.fenced && broker.disk.speed == DiskSpeed::Normal)
+    }
+
     /// How many partitions a broker leads.
     pub(crate) fn led_by(&self, id: &BrokerId) -> u32 {
         self.get(id).map_or(0, |broker| broker.load.led)

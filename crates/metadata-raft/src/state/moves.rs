@@ -7,7 +7,7 @@ use liftbridge_types::{BrokerId, PartitionId, StreamId};
 
 use crate::command::PartitionName;
 
-/// The most moves that the cluster keeps. A larger plan is carried out in parts.
+/// A plan fills the queue no further than this. Urgent and assigned moves are bounded by the number of partitions.
 pub const MOVES_MAX: usize = 50_000;
 
 /// Identifies a partition without the name of its stream.
@@ -65,6 +65,11 @@ impl MoveReason {
             Self::DiskSpace => "disk-space",
             Self::Evenness => "evenness",
         }
+    }
+
+    /// Whether the move only improves a placement that works.
+    pub(crate) fn can_wait(self) -> bool {
+        matches!(self, Self::Racks | Self::DiskSpace | Self::Evenness)
     }
 
     /// Whether the partition lacks a copy until the move is complete.

@@ -88,3 +88,11 @@ fn no_vote_is_taken_away_below_the_feature_level() {
     cluster.fence("3");
     assert_eq!(settled(&mut cluster, THREE), "123");
 }
+
+#[test]
+fn two_of_three_servers_cannot_be_drained() {
+    let mut cluster = Cluster::in_racks("---");
+    settled(&mut cluster, DEFAULT);
+    ["1", "2"].into_iter().for_each(|id| cluster.drain(id));
+    assert!(!cluster.state.has_majority_without_drained(DEFAULT));
+}

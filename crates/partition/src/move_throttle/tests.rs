@@ -18,6 +18,7 @@ struct Log {
 struct Sender {
     throttle: MoveThrottle,
     logs: Vec<Log>,
+    slow_receivers: BTreeSet<BrokerId>,
     now: Duration,
 }
 
@@ -46,6 +47,7 @@ impl Sender {
             bytes_per_second: NonZero::new(bytes_per_second),
             replicas: self.logs.iter().map(|log| log.replica.clone()).collect(),
             sender_counts: [(server("b"), 1), (server("c"), 1), (server("shared"), 4)].into(),
+            slow_receivers: self.slow_receivers.clone(),
         };
         self.throttle.agree(agreed, self.now);
     }
@@ -140,6 +142,19 @@ fn a_new_limit_also_applies_to_a_copy_that_waits() {
     sender.limit(0);
     sender.run(1);
     assert!(sender.logs[0].has_caught_up);
+}
+
+#[test]
+fn a_copy_waits_while_the_disk_of_its_receiver_is_slow_even_without_a_limit() {
+    let mut sender = Sender::default();
+    sender.add("b", 100).bytes = 1000;
+    sender.add("c", 100).bytes = 2000;
+    sender.slow_receivers.insert(server("b"));
+    sender.limit(0);
+    assert_eq!(sender.run(1), 2000);
+    sender.slow_receivers.clear();
+    sender.limit(0);
+    assert_eq!(sender.run(1), 1000);
 }
 
 #[test]

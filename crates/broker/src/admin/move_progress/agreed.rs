@@ -29,7 +29,7 @@ pub(super) enum MoveWait {
     SlowDisk(BrokerId),
     Copy(Vec<BrokerId>),
     PausedCopy(Vec<BrokerId>),
-    /// A replica that stays is out of sync. The old one does not leave before it has caught up.
+    /// A replica from before the move is out of sync, and must catch up first.
     CatchUp(BrokerId),
     Handover,
 }
@@ -54,7 +54,7 @@ impl fmt::Display for MoveWait {
             Self::SlowDisk(id) => write!(f, "`{id}`, whose disk is slow"),
             Self::Copy(ids) => write!(f, "the copy to `{}`", listed(ids)),
             Self::PausedCopy(ids) => write!(f, "the copy of the paused partition to `{}`", listed(ids)),
-            Self::CatchUp(id) => write!(f, "`{id}`, which keeps its replica and is not in sync"),
+            Self::CatchUp(id) => write!(f, "`{id}`, whose replica is not in sync"),
             Self::Handover => write!(f, "the handover of the leadership"),
         }
     }
@@ -115,18 +115,17 @@ fn wait_of(state: &ClusterState, job: &Move, partition: &Partition, receivers: &
     if let Some(trouble) = receivers.iter().find_map(|id| trouble_of(state, id)) {
         return trouble;
     }
+    let catch_up = |id: &BrokerId| trouble_of(state, id).unwrap_or_else(|| MoveWait::CatchUp(id.clone()));
     if job.stage == MoveStage::Queued {
         let hold = if job.origin == MoveOrigin::Balancer { state.balancing_hold() } else { None };
-        return hold.map_or(MoveWait::Slot, MoveWait::Balancing);
+        let awaited = state.replica_awaited_by(job).map(catch_up);
+        return hold.map(MoveWait::Balancing).or(awaited).unwrap_or(MoveWait::Slot);
     }
     if !receivers.is_empty() {
         let receivers = receivers.to_vec();
         return if partition.paused { MoveWait::PausedCopy(receivers) } else { MoveWait::Copy(receivers) };
     }
-    match job.to.iter().find(|id| !partition.isr.contains(id)) {
-        Some(id) => trouble_of(state, id).unwrap_or_else(|| MoveWait::CatchUp(id.clone())),
-        None => MoveWait::Handover,
-    }
+    job.to.iter().find(|id| !partition.isr.contains(id)).map_or(MoveWait::Handover, catch_up)
 }
 
 /// What keeps the replicas on a server from getting in sync.

@@ -159,7 +159,9 @@ function plan(visit) {
       outcome,
       rows.length > 0 && table("Preview", PLANNED, rows),
       rows.length < planned.count && note(`Moves that are not shown: ${count(planned.count - rows.length)}.`),
-      note(`Moves: ${count(planned.count)}. To copy: ${bytes(planned.bytes)}.`),
+      named.action === "undrain"
+        ? note(`Moves that this cancels: ${count(planned.count)}.`)
+        : note(`Moves: ${count(planned.count)}. To copy: ${bytes(planned.bytes)}.`),
       form("row", start, submit("Start")),
     );
   };

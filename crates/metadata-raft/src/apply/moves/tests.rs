@@ -192,3 +192,16 @@ fn a_large_plan_is_split_into_entries_that_fit() {
     }
     assert_eq!(decoded, moves);
 }
+
+#[test]
+fn a_rebalance_waits_for_a_restarting_server_but_not_for_a_dead_one() {
+    let mut cluster = grown(8);
+    let moves = plan(&cluster.state, &PlanOptions::default());
+    cluster.fence("3");
+    cluster.done(Command::QueueMoves(moves));
+    check_counts(&cluster, 0, 6);
+    let options = PlanOptions { goal: Goal::Healing, dead: [broker("3")].into(), ..PlanOptions::default() };
+    cluster.carry_out(plan(&cluster.state, &options));
+    check_counts(&cluster, 0, 0);
+    assert_eq!(cluster.state.replica_count_on(&broker("3")), 0);
+}

@@ -16,6 +16,7 @@ fn throttle(replicas: &Replicas, number: usize, bytes_per_second: u64) {
         bytes_per_second: NonZero::new(bytes_per_second),
         replicas: vec![replica],
         sender_counts: [(broker(number), 1)].into(),
+        ..AgreedCopies::default()
     });
 }
 

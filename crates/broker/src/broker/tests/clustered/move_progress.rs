@@ -39,7 +39,7 @@ async fn fill(cluster: &Cluster, name: &str, at: usize) {
     assign(cluster, name, at).await;
     moves_when(cluster, |report| report.moves.is_empty()).await;
     for _ in 0..10 {
-        publish_ok(&cluster.brokers[0], name, 0, &"x".repeat(MESSAGE_BYTES)).await;
+        publish_ok(&cluster.brokers[0], name, 0, "x".repeat(MESSAGE_BYTES).leak()).await;
     }
 }
 
@@ -86,7 +86,7 @@ async fn each_move_says_what_it_waits_for() {
     assert_eq!(report.moves[1].waits_for, "a free slot on its servers");
 
     cluster.until("it sends", |it| *it.id() != id(0) || it.node.replicas.host.move_traffic().is_throttled).await;
-    publish_ok(&cluster.brokers[0], "two", 0, &"x".repeat(MESSAGE_BYTES)).await;
+    publish_ok(&cluster.brokers[0], "two", 0, "x".repeat(MESSAGE_BYTES).leak()).await;
     assert_eq!(saying("a higher limit: producers write").await.time_left, None);
 
     pause(&cluster.brokers[0], "two", &[], false).await.unwrap();

@@ -2,7 +2,9 @@
 //! it time and packets, and decides when its tasks, its raft node and its partitions work.
 
 mod archive;
+mod balancing;
 mod client;
+mod hung_disk;
 mod kafka;
 mod publishing;
 mod queueing;
@@ -36,6 +38,8 @@ use super::settings::{Settings, archive_config, kafka_config};
 use super::tasks::Tasks;
 use super::words::{Packet, PartitionKey, Said, broker};
 pub(super) use client::Client;
+pub(super) use hung_disk::Blocked;
+use hung_disk::HungDisk;
 pub(super) use reading::Given;
 pub(super) use share_sessions::{SessionEnd, ShareFetch};
 
@@ -110,6 +114,7 @@ pub(super) struct Process {
     tasks: Tasks,
     parts: Arc<Parts>,
     holds_level: bool,
+    hung_disk: Option<HungDisk>,
     /// Begins a clean stop; `None` when that has begun.
     stop: Option<oneshot::Sender<()>>,
     /// Its replicas as they were when it last looked at them.
@@ -138,7 +143,7 @@ impl Process {
             let reason = of_main.run(config, linked, stopped).await.unwrap_or_else(|reason| reason);
             of_main.outbox.say(Said::Ended { is_removed: is_removal(&reason), reason });
         });
-        Self { tasks, parts, holds_level, stop: Some(stop), replicas: BTreeMap::new() }
+        Self { tasks, parts, holds_level, hung_disk: None, stop: Some(stop), replicas: BTreeMap::new() }
     }
 
     /// Its messages and reports since the last call.
@@ -216,9 +221,10 @@ impl Process {
     pub(super) fn work(&mut self) {
         self.tasks.run();
         let Some(probe) = self.probe() else { return };
-        let entered = self.tasks.enter();
-        probe.metadata().step(self.parts.clock.elapsed());
-        drop(entered);
+        if self.blocked() != Some(Blocked::PartitionsAndRaft) {
+            let _entered = self.tasks.enter();
+            probe.metadata().step(self.parts.clock.elapsed());
+        }
         self.tasks.run();
         self.work_on_partitions(&probe);
         self.tasks.run();

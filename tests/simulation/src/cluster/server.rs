@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use liftbridge_commitlog::FaultyVolume;
-use liftbridge_metadata_raft::{DirectoryId, LogIndex};
+use liftbridge_metadata_raft::{ClusterState, DirectoryId, LogIndex};
 use liftbridge_types::Timestamp;
 
 use super::outbox::Power;
@@ -84,6 +84,20 @@ impl Server {
     /// Whether it takes the requests of clients.
     pub(super) fn serves(&self) -> bool {
         !self.paused && self.process.as_ref().is_some_and(Process::serves)
+    }
+
+    /// The metadata that its process knows.
+    pub(super) fn state(&self) -> Option<ClusterState> {
+        self.process.as_ref().and_then(Process::state)
+    }
+
+    pub(super) fn has_hung_disk(&self) -> bool {
+        self.process.as_ref().and_then(Process::blocked).is_some()
+    }
+
+    pub(super) fn fill_volume(&self, free_bytes: u64) {
+        self.is_short.set(true);
+        self.power.volume.limit_free_bytes(Some(free_bytes));
     }
 
     /// Ends all planned faults of its volume.

@@ -17,9 +17,15 @@ use liftbridge_types::{AckPolicy, BrokerId, HostPort, StreamSettings};
 use super::bucket::{Bucket, URL};
 use super::checkers::PublishedActivity;
 use super::member::SESSION;
+use super::words::server;
 
 /// How long an in-sync replica may lag.
 pub(super) const LAG_MAX: Duration = Duration::from_secs(3);
+/// How long the cluster may take to fence a dead server, also if that was the controller.
+pub(super) const FENCING_MAX: Duration = Duration::from_secs(4);
+/// In the worlds with racks: how long a sync may take, and how long a server is dead before its replicas are rebuilt.
+pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const BALANCING_DELAY: Duration = Duration::from_secs(4);
 /// How long a consumer may be silent, and how long the report about its coordinator counts.
 pub(super) const GROUP_TIMEOUTS: GroupTimeouts =
     GroupTimeouts { consumer: Duration::from_secs(1), coordinator: Duration::from_secs(5) };
@@ -44,6 +50,35 @@ pub(super) struct Settings {
     publishes_activity: bool,
     scrub_interval: Option<Duration>,
     pub(super) repeating: Repeating,
+    pub(super) racks: Option<Racks>,
+}
+
+/// The racks of a world, and how many of its servers vote.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Racks {
+    /// One letter for each server.
+    names: &'static str,
+    voter_count: usize,
+}
+
+impl Racks {
+    /// Three seeds in seven have racks. Mostly the first servers share one, so the order of arrival places badly.
+    pub(super) fn of_seed(seed: u64) -> Option<Self> {
+        let mut dice = Dice::new(seed.rotate_left(40));
+        let names = ["aabcb", "aaabc", "aabbc", "abcab", "aaabb"][dice.index(5)];
+        matches!(seed % 7, 2..=4).then(|| Self { names, voter_count: if dice.percent(60) { 3 } else { 5 } })
+    }
+
+    fn cluster_config(self, id: &BrokerId) -> ClusterConfig {
+        let rack = (1..).zip(self.names.chars()).find(|(number, _)| *number == server(id));
+        ClusterConfig {
+            rack: rack.map(|(_, name)| name.to_string()),
+            voters: Some(self.voter_count),
+            disk_timeout: DISK_TIMEOUT,
+            balancing_delay: BALANCING_DELAY,
+            ..ClusterConfig::default()
+        }
+    }
 }
 
 /// What a world does about repeated messages.
@@ -129,6 +164,7 @@ impl Settings {
             publishes_activity: dice.percent(40),
             scrub_interval: dice.percent(30).then(|| Duration::from_secs(5 + dice.below(20))),
             repeating,
+            racks: None,
         }
     }
 
@@ -183,7 +219,7 @@ impl Settings {
             cluster: ClusterConfig {
                 replica_lag_max: LAG_MAX,
                 voters_max: self.voters_max,
-                ..ClusterConfig::default()
+                ..self.racks.map(|racks| racks.cluster_config(&id)).unwrap_or_default()
             },
             ..BrokerConfig::new(Arc::new(volume), id)
         }

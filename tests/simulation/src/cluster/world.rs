@@ -3,18 +3,22 @@
 
 mod access;
 mod accidents;
+mod balancing;
 mod bookmarks;
 mod clients;
 mod clocks;
 mod consumers;
 mod counting;
+mod dead_server;
 mod full_disk;
 mod handover;
 mod harmed_files;
 mod healing;
+mod hung_disk;
 mod judging;
 mod last_transactions;
 mod members;
+mod moves;
 mod operator;
 mod producer_judging;
 mod producers;
@@ -24,6 +28,7 @@ mod queueing;
 mod readers;
 mod reading;
 mod registering;
+mod rules;
 mod transacting;
 mod transaction_judging;
 mod upgrade;
@@ -34,24 +39,19 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use liftbridge_dice::Dice;
-use liftbridge_metadata_raft::ClusterState;
+use liftbridge_metadata_raft::{Balancing, ClusterState};
 use liftbridge_types::{Offset, StreamId, StreamName};
 
 use super::accident::Accident;
 use super::bucket::Bucket;
-use super::checkers::producers::{Duplicates, History, SentMessages, Tables};
-use super::checkers::{
-    AckedMessages, Ages, AgreedOrder, Bookmarks, Bursts, Changes, DecidedEnds, Decisions, GroupEpochs, GroupPartition,
-    Leaders, Memberships, Offsets, OwnCommits, Positions, Processed, PublishedActivity, QueuedMessages, ReadMessages,
-    Replicas, Schemas, Transactions, Watermarks,
-};
+use super::checkers::GroupPartition;
 use super::consumer::Consumer;
 use super::network::Network;
 use super::process::{Beginning, Client, Process};
 use super::replica::Replica;
 use super::run::Simulated;
 use super::server::Server;
-use super::settings::{Repeating, Settings};
+use super::settings::{Racks, Repeating, Settings};
 use super::words::{Packet, PartitionKey, PositionTold, Said, broker};
 use crate::summary::Summary;
 use crate::trace::Trace;
@@ -62,6 +62,7 @@ use producers::Producers;
 use queueing::Queueing;
 use reading::Question;
 use registering::Registering;
+use rules::Rules;
 use transacting::Transacting;
 use upgrade::Upgrade;
 
@@ -79,37 +80,6 @@ const FOUNDING_MAX: Duration = Duration::from_secs(60);
 
 /// The result of a step: a sentence for the trace, or the broken rule.
 type Step = Result<String, String>;
-
-/// All rules.
-#[derive(Debug, Default)]
-struct Rules {
-    acked: AckedMessages,
-    activity: PublishedActivity,
-    ages: Ages,
-    agreed: AgreedOrder,
-    bookmarks: Bookmarks,
-    bursts: Bursts,
-    changes: Changes,
-    decided_ends: DecidedEnds,
-    decisions: Decisions,
-    duplicates: Duplicates,
-    groups: GroupEpochs,
-    history: History,
-    leaders: Leaders,
-    memberships: Memberships,
-    offsets: Offsets,
-    own_commits: OwnCommits,
-    positions: Positions,
-    processed: Processed,
-    queued: QueuedMessages,
-    readers: ReadMessages,
-    replicas: Replicas,
-    schemas: Schemas,
-    sent: SentMessages,
-    tables: Tables,
-    transactions: Transactions,
-    watermarks: Watermarks,
-}
 
 /// The world of one seed.
 pub(super) struct World {
@@ -181,6 +151,8 @@ pub(super) struct World {
     told: BTreeMap<u64, PositionTold>,
     /// Groups that are being moved, or whose move has an unknown outcome.
     moving: BTreeSet<GroupPartition>,
+    /// The settings that the operator wants after the faults. Most tests there expect that no replica moves by itself.
+    balancing: Balancing,
     healing: bool,
     /// The time at which the accidents ended.
     mended_at: Duration,
@@ -190,7 +162,8 @@ impl Simulated for World {
     fn new(seed: u64) -> Self {
         let mut dice = Dice::new(seed);
         let count = 3 + dice.below(SERVERS_MAX - 2);
-        let settings = Settings::roll(&mut dice, Repeating::of_seed(seed));
+        let mut settings = Settings::roll(&mut dice, Repeating::of_seed(seed));
+        settings.racks = Racks::of_seed(seed);
         let servers = (1..=count).map(|number| (number, Server::new(number, dice.number(), settings))).collect();
         Self {
             dice,
@@ -240,6 +213,7 @@ impl Simulated for World {
             questions: BTreeMap::new(),
             told: BTreeMap::new(),
             moving: BTreeSet::new(),
+            balancing: balancing::MANUAL,
             healing: false,
             mended_at: Duration::ZERO,
         }
@@ -271,6 +245,7 @@ impl Simulated for World {
         self.beat(pause)?;
         self.disturb_clocks();
         self.compare_clocks();
+        self.disturb_balancing()?;
         let needs_help = self.leaderless_steps >= LEADERLESS_STEPS_MAX && self.dice.percent(50);
         let accident = if needs_help { self.roll_remedy() } else { Accident::roll(&mut self.dice) };
         self.idleness.take();
@@ -307,7 +282,7 @@ impl World {
     }
 
     /// Lets some time pass on all servers.
-    fn beat(&mut self, pause: Duration) -> Result<(), String> {
+    fn run_servers(&mut self, pause: Duration) -> Result<(), String> {
         self.now += pause;
         self.compare_clocks();
         let listening: BTreeSet<u64> = self.numbers(Server::is_moving).into_iter().collect();
@@ -320,6 +295,12 @@ impl World {
         }
         self.check_suspects()?;
         self.finish_power_cuts();
+        Ok(())
+    }
+
+    /// Lets some time pass on all servers, and gives the lasting clients a turn.
+    fn beat(&mut self, pause: Duration) -> Result<(), String> {
+        self.run_servers(pause)?;
         self.let_consumers_work()?;
         self.let_members_work()?;
         self.let_transactors_work()?;
@@ -461,6 +442,7 @@ impl World {
         self.network.drop_to(number, self.servers.keys().copied());
         self.rules.watermarks.forget(number);
         self.rules.agreed.forget(number);
+        self.rules.copies.forget(number);
     }
 
     fn replica(&self, number: u64, key: PartitionKey) -> Option<&Replica> {

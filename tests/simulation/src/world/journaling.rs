@@ -18,7 +18,7 @@ const JOURNALED_PERCENT: u64 = 85;
 const FIRST_REUSE_STEP: u64 = 200;
 
 impl World {
-    /// Each restart empties the ring. If accidents have kept a run from reusing a file, they pause until it has.
+    /// Each restart empties the ring. If faults have kept a run from reusing a file, they pause until it has.
     pub(super) fn action_towards_reuse(&mut self, step: u64) -> Option<Action> {
         let actions = [Action::FreeDisk, Action::Publish, Action::Sync];
         (step >= FIRST_REUSE_STEP && self.reused_file_count() == 0).then(|| actions[self.dice.index(actions.len())])

@@ -17,7 +17,7 @@ impl Process {
     /// No task runs between the turns and the look. So the world knows of each commit before a reader does.
     pub(super) fn work_on_partitions(&mut self, probe: &Probe) {
         let entered = self.tasks.enter();
-        let worked = probe.work();
+        let worked = if self.blocked().is_some() { Vec::new() } else { probe.work() };
         drop(entered);
         let present = probe.replicas();
         let key_of = |it: &ReplicaProbe| PartitionKey { stream: it.stream, partition: it.route().partition };

@@ -67,10 +67,7 @@ impl World {
             Accident::FailSyncs => {
                 Ok(self.with_failing_disk(|server, _| server.power.volume.fail_syncs(Some(io::ErrorKind::Other))))
             }
-            Accident::FillDisk => Ok(self.with_disk(|server, dice| {
-                server.is_short.set(true);
-                server.power.volume.limit_free_bytes(Some(dice.below(FREE_BYTES_MAX)));
-            })),
+            Accident::FillDisk => Ok(self.with_disk(|server, dice| server.fill_volume(dice.below(FREE_BYTES_MAX)))),
             Accident::FreeDisk => Ok(self.with_disk(|server, _| server.mend_volume())),
             Accident::ExhaustFiles => Ok(self.with_failing_disk(|server, dice| {
                 server.is_short.set(true);
@@ -412,7 +409,7 @@ impl World {
         }
     }
 
-    fn join(&mut self) -> Step {
+    pub(super) fn join(&mut self) -> Step {
         let number = u64::try_from(self.servers.len()).expect("there are few") + 1;
         if number > SERVERS_MAX {
             return Ok(self.idle("nothing to act on"));

@@ -27,8 +27,7 @@ impl World {
         }
         let Some(number) = self.one_of(Server::is_moving) else { return Ok(false) };
         self.trace.tell(format!("{:?} the disk of server {number} is full", self.now));
-        self.servers[&number].power.volume.limit_free_bytes(Some(0));
-        self.servers[&number].is_short.set(true);
+        self.servers[&number].fill_volume(0);
         let (began, end) = (self.now, self.now + FULL_FOR);
         // A batch that is overtaken is sent again only after as much time as this rule allows.
         self.network.weather = Weather::IN_ORDER;
@@ -71,7 +70,7 @@ impl World {
     }
 
     /// The state of a partition on all servers, as text.
-    fn shown(&self, key: PartitionKey) -> String {
+    pub(super) fn shown(&self, key: PartitionKey) -> String {
         let replica = |server: &Server| Some(server.process.as_ref()?.replicas().get(&key)?.shown());
         let raft_status = |server: &Server| server.process.as_ref().map(crate::cluster::process::Process::shown);
         let shown = self.servers.values().map(|server| (server.number, raft_status(server), replica(server)));

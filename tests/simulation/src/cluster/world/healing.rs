@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use liftbridge_metadata_raft::ClusterState;
+use liftbridge_metadata_raft::{ClusterState, DiskSpeed, Move, PartitionName};
 
 use super::World;
+use super::balancing::check_no_moves;
 use crate::cluster::accident::Accident;
 use crate::cluster::checkers::AgreedOrder;
 use crate::cluster::network::Weather;
@@ -15,7 +16,7 @@ use crate::cluster::words::{PartitionKey, broker, server};
 
 /// How long clients go on, and how long the recovery may take.
 const PUBLISHING: Duration = Duration::from_secs(2);
-const HEALING_MAX: Duration = Duration::from_secs(180);
+pub(super) const HEALING_MAX: Duration = Duration::from_secs(180);
 /// While clients go on, they send a request in one of this many steps.
 const BEATS_PER_REQUEST: u64 = 5;
 /// How long transactional producers go on after the other clients.
@@ -36,6 +37,7 @@ impl World {
             server.paused = false;
             server.mend_volume();
         }
+        self.release_disks()?;
         self.set_clocks_right();
         self.finish_upgrade();
         self.become_well()?;
@@ -47,6 +49,9 @@ impl World {
             self.become_well()?;
         }
         if self.try_handover()? {
+            self.become_well()?;
+        }
+        if self.try_balancing()? {
             self.become_well()?;
         }
         if self.try_harming_files()? {
@@ -148,6 +153,7 @@ impl World {
             self.resume_stream()?;
             self.set_readonly()?;
             self.relax_minimum()?;
+            self.pursue_balancing()?;
             self.give_up_forgotten();
             self.scrub_harmed_files()?;
             self.end_hopeless_waits()?;
@@ -183,6 +189,13 @@ impl World {
     /// The first obstacle to a full recovery; `None` if there is none.
     pub(super) fn what_is_amiss(&self) -> Option<String> {
         let state = self.furthest_state()?;
+        self.what_is_amiss_with_servers(&state)
+            .or_else(|| self.what_is_amiss_with_partitions(&state))
+            .or_else(|| self.what_is_amiss_with_moves(&state))
+            .or_else(|| self.who_lags_behind())
+    }
+
+    pub(super) fn what_is_amiss_with_servers(&self, state: &ClusterState) -> Option<String> {
         for server in self.servers.values() {
             let number = server.number;
             let Some(process) = &server.process else { return Some(format!("server {number} is down")) };
@@ -198,18 +211,39 @@ impl World {
             if broker.is_none_or(|broker| broker.fenced) {
                 return Some(format!("server {number} is fenced; {}; {broker:?}", process.shown()));
             }
-            if process.state().as_ref() != Some(&state) {
+            if let Some(disk) = broker.map(|it| it.disk).filter(|it| it.is_full || it.speed != DiskSpeed::Normal) {
+                return Some(format!("the disk of server {number} still counts as {disk:?}"));
+            }
+            if process.state().as_ref() != Some(state) {
                 return Some(format!("server {number} has applied {}", process.applied()));
             }
         }
+        None
+    }
+
+    fn what_is_amiss_with_partitions(&self, state: &ClusterState) -> Option<String> {
         let streams = state.streams().iter();
         let mut partitions = streams.flat_map(|stream| {
             stream
                 .numbered_partitions()
                 .map(|(id, partition)| (PartitionKey { stream: stream.id, partition: id }, partition))
         });
-        let amiss = partitions.find_map(|(key, partition)| self.what_is_amiss_with(key, partition));
-        amiss.or_else(|| self.who_lags_behind())
+        partitions.find_map(|(key, partition)| self.what_is_amiss_with(key, partition))
+    }
+
+    fn what_is_amiss_with_moves(&self, state: &ClusterState) -> Option<String> {
+        if state.balancing() != self.balancing {
+            return Some(format!("the operator cannot change {:?}", state.balancing()));
+        }
+        let broken = check_no_moves(state).err()?;
+        // A partition without a readable whole copy cannot move, and queued moves may wait for it.
+        let is_excused = |it: &Move| {
+            let PartitionName { stream, stream_id, partition } = &it.partition;
+            let leader = state.streams().get(stream.as_str()).and_then(|it| it.partition(*partition)?.leader.as_ref());
+            self.is_given_up(PartitionKey { stream: *stream_id, partition: *partition })
+                || leader.is_some_and(|leader| self.is_rotten(server(leader)))
+        };
+        (!state.moves().iter().any(is_excused)).then_some(broken)
     }
 
     fn what_is_amiss_with(&self, key: PartitionKey, agreed: &liftbridge_metadata_raft::Partition) -> Option<String> {
@@ -252,7 +286,7 @@ impl World {
     }
 
     fn check_end(&mut self) -> Result<(), String> {
-        let Some(state) = self.furthest_state() else { return Err("no server knows what was agreed on".to_owned()) };
+        let state = self.agreed()?;
         self.rules.changes.check_end(&state)?;
         if !self.has_given_up_positions() {
             self.rules.activity.check_end(&state)?;

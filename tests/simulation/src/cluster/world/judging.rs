@@ -85,6 +85,7 @@ impl World {
 
     fn on_applied(&mut self, number: u64, applied: &Applied) -> Result<(), String> {
         self.rules.agreed.on_applied(number, applied)?;
+        self.rules.copies.on_applied(number, applied)?;
         self.rules.activity.on_applied(applied);
         for event in &applied.events {
             match event {

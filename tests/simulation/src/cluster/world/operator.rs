@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use liftbridge_broker::ReplicaChange;
 use liftbridge_metadata_raft::{
-    AlterStream, AssignReplicas, ClusterState, Command, DrainBroker, PartitionName, SetReplicaCount, Stream,
+    AlterStream, AssignReplicas, ClusterState, Command, PartitionName, SetReplicaCount, Stream,
 };
 use liftbridge_types::{BrokerId, SettingOverrides, StreamName, StreamSetting};
 
@@ -17,12 +18,7 @@ impl World {
             return Ok(self.idle("no server serves"));
         };
         let command = match self.dice.below(6) {
-            0 => Command::RebalanceReplicas,
-            1 => {
-                let ids: Vec<BrokerId> = state.brokers().iter().map(|(id, _)| id.clone()).collect();
-                let id = ids[self.dice.index(ids.len())].clone();
-                Command::DrainBroker(DrainBroker { id, drained: self.dice.percent(40) })
-            }
+            0 | 1 => return self.drain_or_rebalance(),
             2 => {
                 // The server that keeps the last replica may just have lost its files.
                 let fewest = if self.has_lost_nothing() { 1 } else { 2 };
@@ -37,6 +33,17 @@ impl World {
             },
         };
         self.ask(command, None)
+    }
+
+    /// The broker plans these moves, so a command to the metadata would not do.
+    pub(super) fn drain_or_rebalance(&mut self) -> Step {
+        let change = match self.one_of(|_| true).filter(|_| self.dice.percent(50)) {
+            Some(number) => ReplicaChange::OfServer { id: number.to_string(), drained: self.dice.percent(40) },
+            None => ReplicaChange::OfAll,
+        };
+        let told = format!("moves {change:?}");
+        self.serve_anywhere(|client| client.move_replicas(change))?;
+        Ok(told)
     }
 
     fn other_replicas(&mut self, state: &ClusterState) -> Option<Command> {

@@ -77,15 +77,14 @@ async fn act(broker: &Broker, roles: &Roles) -> Result<(), MoveReplicasError> {
     }
     let Some(due) = node.balancing.healing.lock().take_due_plan() else { return Ok(()) };
     if due.goal == Goal::MissingReplicas {
-        // The number of replicas is an operator's order, so nothing holds these moves.
         let can_add = node.member.metadata.state().can_add_replicas();
-        return if can_add { carry_out(broker, due, MoveOrigin::Operator).await } else { Ok(()) };
+        return if can_add { carry_out(broker, due).await } else { Ok(()) };
     }
     // Two releases can have the same feature level, so only the servers themselves can tell.
     if broker.admin().describe_servers(&Authorized::internal(())).await.state() != UpgradeState::Finalized {
         return wait_for_upgrade(broker).await;
     }
-    carry_out(broker, due, MoveOrigin::Balancer).await
+    carry_out(broker, due).await
 }
 
 async fn wait_for_upgrade(broker: &Broker) -> Result<(), MoveReplicasError> {
@@ -99,11 +98,12 @@ async fn wait_for_upgrade(broker: &Broker) -> Result<(), MoveReplicasError> {
     Ok(())
 }
 
-async fn carry_out(broker: &Broker, due: DuePlan, origin: MoveOrigin) -> Result<(), MoveReplicasError> {
+async fn carry_out(broker: &Broker, due: DuePlan) -> Result<(), MoveReplicasError> {
     let sizes = broker.admin().partition_sizes().await;
     let state = broker.node.member.metadata.state().clone();
     let mut moves = broker.admin().plan_moves(state, due, sizes).await?;
-    moves.iter_mut().for_each(|one| one.origin = origin);
+    // The number of replicas is an operator's order, so nothing holds the moves that restore it.
+    moves.iter_mut().filter(|one| one.can_be_cancelled()).for_each(|one| one.origin = MoveOrigin::Balancer);
     for same_reason in moves.chunk_by(|one, next| one.reason == next.reason) {
         let queued = broker.admin().queue_moves(same_reason.to_vec()).await?;
         let Some(first) = queued.first() else { continue };

@@ -117,7 +117,8 @@ impl ClusterState {
             events.extend(self.seat_on(index, &id, |_, _, partition, brokers| {
                 with_comparing_leader(with_serving_leader(ReplicaRoles::of(partition), brokers), &id, brokers)
             }));
-            events.extend(self.add_missing_replicas(index));
+            let is_new = self.replica_count_on(&id) == 0;
+            events.extend(self.add_missing_replicas(index, |stream| is_new || stream.is_internal));
         } else {
             events.extend(self.legacy_unfence(index, &id));
         }

@@ -88,7 +88,7 @@ impl ClusterState {
             let from = earlier.map_or(one.from, |earlier| earlier.from);
             self.placement.moves.insert(Move { from, ..one });
         }
-        events.extend(self.add_missing_replicas(index));
+        events.extend(self.add_missing_replicas(index, |_| true));
         events
     }
 }

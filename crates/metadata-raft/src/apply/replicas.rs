@@ -9,7 +9,7 @@ use crate::command::{AssignReplicas, DrainBroker, REPAIRS_LEVEL, ReplicaCount, S
 use crate::log_index::LogIndex;
 use crate::planner::{missing_replicas, surplus_replicas};
 use crate::rejection::Rejection;
-use crate::state::{Move, MoveOrigin, MoveReason, MoveStage, is_created_by_servers};
+use crate::state::{Move, MoveOrigin, MoveReason, MoveStage, Stream, is_created_by_servers};
 
 impl ClusterState {
     /// The move that a command asks for.
@@ -86,7 +86,7 @@ impl ClusterState {
             return Ok(self.legacy_resize(index, name));
         }
         let mut events = self.drop_surplus_replicas(index, name);
-        events.extend(self.add_missing_replicas(index));
+        events.extend(self.add_missing_replicas(index, |stream| stream.name == *name));
         Ok(events)
     }
 
@@ -96,9 +96,16 @@ impl ClusterState {
     }
 
     /// Gives more replicas to the partitions that have too few, as far as there are brokers for them.
-    pub(super) fn add_missing_replicas(&mut self, index: LogIndex) -> Vec<ClusterEvent> {
+    ///
+    /// Sizes are unknown here. So a command chooses only the streams that it concerns, and the controller plans every
+    /// later attempt. Otherwise each restart would fill a disk that is too small.
+    pub(super) fn add_missing_replicas(
+        &mut self,
+        index: LogIndex,
+        is_chosen: impl Fn(&Stream) -> bool,
+    ) -> Vec<ClusterEvent> {
         let mut events = Vec::new();
-        for one in missing_replicas(self) {
+        for one in missing_replicas(self, is_chosen) {
             let name = one.partition.clone();
             events.extend(self.queue_move(index, one));
             // Internal streams are small, and a new cluster cannot lose a server before they have their replicas.
@@ -127,7 +134,7 @@ impl ClusterState {
             false => one.reason == MoveReason::Drain && one.departing().any(|from| from == id),
         });
         let mut events = self.turn_back(index, cancelled);
-        events.extend(self.add_missing_replicas(index));
+        events.extend(self.add_missing_replicas(index, |stream| stream.is_internal));
         Ok(events)
     }
 }

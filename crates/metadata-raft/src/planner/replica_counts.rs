@@ -54,16 +54,16 @@ pub(crate) fn place(brokers: &Brokers, replica_count: usize, partitions: u32) ->
 impl ClusterState {
     /// Whether a partition has too few replicas although a server could take one.
     pub fn can_add_replicas(&self) -> bool {
-        !missing_replicas(self).is_empty()
+        !missing_replicas(self, |_| true).is_empty()
     }
 }
 
-/// The moves that add the missing replicas of all partitions, as far as there are servers for them.
-pub(crate) fn missing_replicas(state: &ClusterState) -> Vec<Move> {
+/// The moves that add the missing replicas of the chosen streams, as far as there are servers for them.
+pub(crate) fn missing_replicas(state: &ClusterState, is_chosen: impl Fn(&Stream) -> bool) -> Vec<Move> {
     let mut servers = Servers::new(&state.brokers);
     let takers = Vec::from_iter(servers.takers());
     let mut moves = Vec::new();
-    for stream in state.streams.iter() {
+    for stream in state.streams.iter().filter(|stream| is_chosen(stream)) {
         let wanted = stream.replica_count as usize;
         let lacks_some = |partition: &Partition| partition.replicas.len() < wanted + partition.leaving.len();
         let lacking = Vec::from_iter(stream.numbered_partitions().filter(|(_, partition)| lacks_some(partition)));

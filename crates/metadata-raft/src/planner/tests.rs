@@ -163,6 +163,8 @@ fn a_missing_replica_is_not_copied_again_to_a_disk_that_it_has_filled() {
     cluster.done(Command::SetReplicaCount(crate::SetReplicaCount { name: crate::test_commands::name("s"), count: 3 }));
     cluster.set_disk("3", Disk { is_full: true, ..Disk::default() });
     cluster.set_disk("3", disk(50 * GIB, 100 * GIB));
+    cluster.fence("2");
+    cluster.unfence("2");
     let options = PlanOptions { goal: Goal::MissingReplicas, ..sized(&cluster, |_| 80 * GIB) };
     reach(&mut cluster, &options);
     assert_eq!(hosted(&cluster), [1, 1, 0]);

@@ -741,9 +741,15 @@ impl MemberVote {
 }
 /// Generated client implementations.
 pub mod admin_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     #[derive(Debug, Clone)]
     pub struct AdminClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -774,16 +780,22 @@ pub mod admin_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> AdminClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> AdminClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             AdminClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -822,15 +834,25 @@ pub mod admin_client {
         pub async fn cluster_status(
             &mut self,
             request: impl tonic::IntoRequest<super::ClusterStatusRequest>,
-        ) -> std::result::Result<tonic::Response<super::ClusterStatusResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ClusterStatusResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/ClusterStatus");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Admin/ClusterStatus",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "ClusterStatus"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Admin", "ClusterStatus"));
             self.inner.unary(req, path, codec).await
         }
         /// Removes a server that will never come back. Other servers take over its replicas. Any server answers. NOT_FOUND:
@@ -839,15 +861,25 @@ pub mod admin_client {
         pub async fn remove_member(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveMemberRequest>,
-        ) -> std::result::Result<tonic::Response<super::RemoveMemberResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveMemberResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/RemoveMember");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Admin/RemoveMember",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "RemoveMember"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Admin", "RemoveMember"));
             self.inner.unary(req, path, codec).await
         }
         /// Why a partition commits messages, or why not. Answered by the partition's leader; without a leader, by any server.
@@ -855,30 +887,50 @@ pub mod admin_client {
         pub async fn explain_partition(
             &mut self,
             request: impl tonic::IntoRequest<super::ExplainPartitionRequest>,
-        ) -> std::result::Result<tonic::Response<super::ExplainPartitionResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ExplainPartitionResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/ExplainPartition");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Admin/ExplainPartition",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "ExplainPartition"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Admin", "ExplainPartition"));
             self.inner.unary(req, path, codec).await
         }
         /// The consumer groups that have members, some at a time. Any server answers.
         pub async fn list_groups(
             &mut self,
             request: impl tonic::IntoRequest<super::ListGroupsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListGroupsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListGroupsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/ListGroups");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Admin/ListGroups",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "ListGroups"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Admin", "ListGroups"));
             self.inner.unary(req, path, codec).await
         }
         /// The consumer groups that have positions in one partition of the stream `__cursors`, whether they have members or
@@ -886,30 +938,50 @@ pub mod admin_client {
         pub async fn list_group_positions(
             &mut self,
             request: impl tonic::IntoRequest<super::ListGroupPositionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListGroupPositionsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListGroupPositionsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/ListGroupPositions");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Admin/ListGroupPositions",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "ListGroupPositions"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Admin", "ListGroupPositions"));
             self.inner.unary(req, path, codec).await
         }
         /// The members of a consumer group, and what each reads. Any server answers. NOT_FOUND: it has no members.
         pub async fn describe_group(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeGroupResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeGroupResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/DescribeGroup");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Admin/DescribeGroup",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "DescribeGroup"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Admin", "DescribeGroup"));
             self.inner.unary(req, path, codec).await
         }
         /// The groups of Kafka's clients in one partition of the stream `__kafka_groups`, some at a time. The partition's leader
@@ -917,15 +989,25 @@ pub mod admin_client {
         pub async fn list_kafka_groups(
             &mut self,
             request: impl tonic::IntoRequest<super::ListKafkaGroupsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListKafkaGroupsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListKafkaGroupsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/ListKafkaGroups");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Admin/ListKafkaGroups",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "ListKafkaGroups"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Admin", "ListKafkaGroups"));
             self.inner.unary(req, path, codec).await
         }
         /// Sets or deletes offsets of a group of Kafka's clients. Any server answers, once the offsets are committed. A group
@@ -934,15 +1016,25 @@ pub mod admin_client {
         pub async fn move_kafka_group(
             &mut self,
             request: impl tonic::IntoRequest<super::MoveKafkaGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::MoveKafkaGroupResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::MoveKafkaGroupResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/MoveKafkaGroup");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Admin/MoveKafkaGroup",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "MoveKafkaGroup"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Admin", "MoveKafkaGroup"));
             self.inner.unary(req, path, codec).await
         }
         /// Give a stream more partitions. Any server answers. NOT_FOUND: there is no such stream. INVALID_ARGUMENT: the stream
@@ -950,15 +1042,25 @@ pub mod admin_client {
         pub async fn add_partitions(
             &mut self,
             request: impl tonic::IntoRequest<super::AddPartitionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::AddPartitionsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::AddPartitionsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/AddPartitions");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Admin/AddPartitions",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "AddPartitions"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Admin", "AddPartitions"));
             self.inner.unary(req, path, codec).await
         }
         /// Change settings of a stream, at once on every server that keeps it. Any server answers. NOT_FOUND: there is no such
@@ -966,30 +1068,50 @@ pub mod admin_client {
         pub async fn alter_stream(
             &mut self,
             request: impl tonic::IntoRequest<super::AlterStreamRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterStreamResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::AlterStreamResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/AlterStream");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Admin/AlterStream",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "AlterStream"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Admin", "AlterStream"));
             self.inner.unary(req, path, codec).await
         }
         /// The settings in effect for a stream, with the defaults of the called server. NOT_FOUND: there is no such stream.
         pub async fn stream_settings(
             &mut self,
             request: impl tonic::IntoRequest<super::StreamSettingsRequest>,
-        ) -> std::result::Result<tonic::Response<super::StreamSettingsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::StreamSettingsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/StreamSettings");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Admin/StreamSettings",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "StreamSettings"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Admin", "StreamSettings"));
             self.inner.unary(req, path, codec).await
         }
         /// Remove all messages before an offset from a partition, on every replica, whatever retention would keep. Answered by
@@ -999,15 +1121,25 @@ pub mod admin_client {
         pub async fn trim_partition(
             &mut self,
             request: impl tonic::IntoRequest<super::TrimPartitionRequest>,
-        ) -> std::result::Result<tonic::Response<super::TrimPartitionResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::TrimPartitionResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/TrimPartition");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Admin/TrimPartition",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "TrimPartition"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Admin", "TrimPartition"));
             self.inner.unary(req, path, codec).await
         }
         /// Sets the preferred leader of a partition. That replica leads now if it is in sync, and from now on whenever it is.
@@ -1016,15 +1148,25 @@ pub mod admin_client {
         pub async fn prefer_leader(
             &mut self,
             request: impl tonic::IntoRequest<super::PreferLeaderRequest>,
-        ) -> std::result::Result<tonic::Response<super::PreferLeaderResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::PreferLeaderResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/PreferLeader");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Admin/PreferLeader",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "PreferLeader"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Admin", "PreferLeader"));
             self.inner.unary(req, path, codec).await
         }
         /// Moves replicas to other servers. Any server answers once the change is committed. A server drops its replica once
@@ -1033,15 +1175,25 @@ pub mod admin_client {
         pub async fn move_replicas(
             &mut self,
             request: impl tonic::IntoRequest<super::MoveReplicasRequest>,
-        ) -> std::result::Result<tonic::Response<super::MoveReplicasResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::MoveReplicasResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/MoveReplicas");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Admin/MoveReplicas",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "MoveReplicas"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Admin", "MoveReplicas"));
             self.inner.unary(req, path, codec).await
         }
         /// Elects a leader for a partition that has none. Committed messages that the new leader lacks are lost. Any server
@@ -1050,15 +1202,25 @@ pub mod admin_client {
         pub async fn elect_leader(
             &mut self,
             request: impl tonic::IntoRequest<super::ElectLeaderRequest>,
-        ) -> std::result::Result<tonic::Response<super::ElectLeaderResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ElectLeaderResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/ElectLeader");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Admin/ElectLeader",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "ElectLeader"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Admin", "ElectLeader"));
             self.inner.unary(req, path, codec).await
         }
         /// Applies the requested change to the master keys of the called server, then lists the keys and their use. Each
@@ -1066,22 +1228,38 @@ pub mod admin_client {
         pub async fn master_keys(
             &mut self,
             request: impl tonic::IntoRequest<super::MasterKeysRequest>,
-        ) -> std::result::Result<tonic::Response<super::MasterKeysResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::MasterKeysResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Admin/MasterKeys");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Admin/MasterKeys",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Admin", "MasterKeys"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Admin", "MasterKeys"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod admin_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with AdminServer.
     #[async_trait]
@@ -1090,66 +1268,99 @@ pub mod admin_server {
         async fn cluster_status(
             &self,
             request: tonic::Request<super::ClusterStatusRequest>,
-        ) -> std::result::Result<tonic::Response<super::ClusterStatusResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ClusterStatusResponse>,
+            tonic::Status,
+        >;
         /// Removes a server that will never come back. Other servers take over its replicas. Any server answers. NOT_FOUND:
         /// there is no such member. FAILED_PRECONDITION: the server is running, or it is the last one with all committed
         /// messages of some partition; the text says what to do.
         async fn remove_member(
             &self,
             request: tonic::Request<super::RemoveMemberRequest>,
-        ) -> std::result::Result<tonic::Response<super::RemoveMemberResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveMemberResponse>,
+            tonic::Status,
+        >;
         /// Why a partition commits messages, or why not. Answered by the partition's leader; without a leader, by any server.
         /// FAILED_PRECONDITION: another server leads it; the text says which and where.
         async fn explain_partition(
             &self,
             request: tonic::Request<super::ExplainPartitionRequest>,
-        ) -> std::result::Result<tonic::Response<super::ExplainPartitionResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ExplainPartitionResponse>,
+            tonic::Status,
+        >;
         /// The consumer groups that have members, some at a time. Any server answers.
         async fn list_groups(
             &self,
             request: tonic::Request<super::ListGroupsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListGroupsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListGroupsResponse>,
+            tonic::Status,
+        >;
         /// The consumer groups that have positions in one partition of the stream `__cursors`, whether they have members or
         /// not, some at a time. The partition's leader answers. FAILED_PRECONDITION: another server leads it.
         async fn list_group_positions(
             &self,
             request: tonic::Request<super::ListGroupPositionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListGroupPositionsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListGroupPositionsResponse>,
+            tonic::Status,
+        >;
         /// The members of a consumer group, and what each reads. Any server answers. NOT_FOUND: it has no members.
         async fn describe_group(
             &self,
             request: tonic::Request<super::DescribeGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeGroupResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeGroupResponse>,
+            tonic::Status,
+        >;
         /// The groups of Kafka's clients in one partition of the stream `__kafka_groups`, some at a time. The partition's leader
         /// answers. FAILED_PRECONDITION: another server leads it. UNAVAILABLE: the leader is still reading the partition.
         async fn list_kafka_groups(
             &self,
             request: tonic::Request<super::ListKafkaGroupsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListKafkaGroupsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListKafkaGroupsResponse>,
+            tonic::Status,
+        >;
         /// Sets or deletes offsets of a group of Kafka's clients. Any server answers, once the offsets are committed. A group
         /// that is left without offsets is deleted. NOT_FOUND: there is no such partition. FAILED_PRECONDITION: the group has
         /// members.
         async fn move_kafka_group(
             &self,
             request: tonic::Request<super::MoveKafkaGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::MoveKafkaGroupResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::MoveKafkaGroupResponse>,
+            tonic::Status,
+        >;
         /// Give a stream more partitions. Any server answers. NOT_FOUND: there is no such stream. INVALID_ARGUMENT: the stream
         /// has that many or more, or no stream may have that many.
         async fn add_partitions(
             &self,
             request: tonic::Request<super::AddPartitionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::AddPartitionsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AddPartitionsResponse>,
+            tonic::Status,
+        >;
         /// Change settings of a stream, at once on every server that keeps it. Any server answers. NOT_FOUND: there is no such
         /// stream.
         async fn alter_stream(
             &self,
             request: tonic::Request<super::AlterStreamRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterStreamResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AlterStreamResponse>,
+            tonic::Status,
+        >;
         /// The settings in effect for a stream, with the defaults of the called server. NOT_FOUND: there is no such stream.
         async fn stream_settings(
             &self,
             request: tonic::Request<super::StreamSettingsRequest>,
-        ) -> std::result::Result<tonic::Response<super::StreamSettingsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::StreamSettingsResponse>,
+            tonic::Status,
+        >;
         /// Remove all messages before an offset from a partition, on every replica, whatever retention would keep. Answered by
         /// the partition's leader. NOT_FOUND: there is no such partition. FAILED_PRECONDITION: another server leads it; the
         /// text says which and where. INVALID_ARGUMENT: not everything before the offset is committed, or the stream is
@@ -1157,34 +1368,49 @@ pub mod admin_server {
         async fn trim_partition(
             &self,
             request: tonic::Request<super::TrimPartitionRequest>,
-        ) -> std::result::Result<tonic::Response<super::TrimPartitionResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::TrimPartitionResponse>,
+            tonic::Status,
+        >;
         /// Sets the preferred leader of a partition. That replica leads now if it is in sync, and from now on whenever it is.
         /// Any server answers once the change is committed. The leadership moves a moment later. NOT_FOUND: there is no such
         /// partition. FAILED_PRECONDITION: the server keeps no replica of it; the text says which servers do.
         async fn prefer_leader(
             &self,
             request: tonic::Request<super::PreferLeaderRequest>,
-        ) -> std::result::Result<tonic::Response<super::PreferLeaderResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::PreferLeaderResponse>,
+            tonic::Status,
+        >;
         /// Moves replicas to other servers. Any server answers once the change is committed. A server drops its replica once
         /// the new replicas have caught up. NOT_FOUND: there is no such stream, partition or server. FAILED_PRECONDITION: the
         /// move is not possible; the text says why.
         async fn move_replicas(
             &self,
             request: tonic::Request<super::MoveReplicasRequest>,
-        ) -> std::result::Result<tonic::Response<super::MoveReplicasResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::MoveReplicasResponse>,
+            tonic::Status,
+        >;
         /// Elects a leader for a partition that has none. Committed messages that the new leader lacks are lost. Any server
         /// answers once the change is committed. NOT_FOUND: there is no such partition. FAILED_PRECONDITION: the partition has
         /// a leader, or the named server is not a replica or is not live; the text says which.
         async fn elect_leader(
             &self,
             request: tonic::Request<super::ElectLeaderRequest>,
-        ) -> std::result::Result<tonic::Response<super::ElectLeaderResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ElectLeaderResponse>,
+            tonic::Status,
+        >;
         /// Applies the requested change to the master keys of the called server, then lists the keys and their use. Each
         /// server knows only its own keys. FAILED_PRECONDITION: the keys cannot be reloaded; the text says why.
         async fn master_keys(
             &self,
             request: tonic::Request<super::MasterKeysRequest>,
-        ) -> std::result::Result<tonic::Response<super::MasterKeysResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::MasterKeysResponse>,
+            tonic::Status,
+        >;
     }
     #[derive(Debug)]
     pub struct AdminServer<T> {
@@ -1207,7 +1433,10 @@ pub mod admin_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -1251,7 +1480,10 @@ pub mod admin_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -1259,12 +1491,23 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/ClusterStatus" => {
                     #[allow(non_camel_case_types)]
                     struct ClusterStatusSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::ClusterStatusRequest> for ClusterStatusSvc<T> {
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::ClusterStatusRequest>
+                    for ClusterStatusSvc<T> {
                         type Response = super::ClusterStatusResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ClusterStatusRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ClusterStatusRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Admin>::cluster_status(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::cluster_status(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1277,8 +1520,14 @@ pub mod admin_server {
                         let method = ClusterStatusSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1287,12 +1536,23 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/RemoveMember" => {
                     #[allow(non_camel_case_types)]
                     struct RemoveMemberSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::RemoveMemberRequest> for RemoveMemberSvc<T> {
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::RemoveMemberRequest>
+                    for RemoveMemberSvc<T> {
                         type Response = super::RemoveMemberResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::RemoveMemberRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveMemberRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Admin>::remove_member(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::remove_member(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1305,8 +1565,14 @@ pub mod admin_server {
                         let method = RemoveMemberSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1315,12 +1581,23 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/ExplainPartition" => {
                     #[allow(non_camel_case_types)]
                     struct ExplainPartitionSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::ExplainPartitionRequest> for ExplainPartitionSvc<T> {
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::ExplainPartitionRequest>
+                    for ExplainPartitionSvc<T> {
                         type Response = super::ExplainPartitionResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ExplainPartitionRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExplainPartitionRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Admin>::explain_partition(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::explain_partition(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1333,8 +1610,14 @@ pub mod admin_server {
                         let method = ExplainPartitionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1343,12 +1626,21 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/ListGroups" => {
                     #[allow(non_camel_case_types)]
                     struct ListGroupsSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::ListGroupsRequest> for ListGroupsSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::ListGroupsRequest>
+                    for ListGroupsSvc<T> {
                         type Response = super::ListGroupsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListGroupsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListGroupsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Admin>::list_groups(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::list_groups(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1361,8 +1653,14 @@ pub mod admin_server {
                         let method = ListGroupsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1371,12 +1669,23 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/ListGroupPositions" => {
                     #[allow(non_camel_case_types)]
                     struct ListGroupPositionsSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::ListGroupPositionsRequest> for ListGroupPositionsSvc<T> {
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::ListGroupPositionsRequest>
+                    for ListGroupPositionsSvc<T> {
                         type Response = super::ListGroupPositionsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListGroupPositionsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListGroupPositionsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Admin>::list_group_positions(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::list_group_positions(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1389,8 +1698,14 @@ pub mod admin_server {
                         let method = ListGroupPositionsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1399,12 +1714,23 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/DescribeGroup" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeGroupSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::DescribeGroupRequest> for DescribeGroupSvc<T> {
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::DescribeGroupRequest>
+                    for DescribeGroupSvc<T> {
                         type Response = super::DescribeGroupResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::DescribeGroupRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeGroupRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Admin>::describe_group(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::describe_group(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1417,8 +1743,14 @@ pub mod admin_server {
                         let method = DescribeGroupSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1427,12 +1759,23 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/ListKafkaGroups" => {
                     #[allow(non_camel_case_types)]
                     struct ListKafkaGroupsSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::ListKafkaGroupsRequest> for ListKafkaGroupsSvc<T> {
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::ListKafkaGroupsRequest>
+                    for ListKafkaGroupsSvc<T> {
                         type Response = super::ListKafkaGroupsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListKafkaGroupsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListKafkaGroupsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Admin>::list_kafka_groups(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::list_kafka_groups(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1445,8 +1788,14 @@ pub mod admin_server {
                         let method = ListKafkaGroupsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1455,12 +1804,23 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/MoveKafkaGroup" => {
                     #[allow(non_camel_case_types)]
                     struct MoveKafkaGroupSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::MoveKafkaGroupRequest> for MoveKafkaGroupSvc<T> {
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::MoveKafkaGroupRequest>
+                    for MoveKafkaGroupSvc<T> {
                         type Response = super::MoveKafkaGroupResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::MoveKafkaGroupRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MoveKafkaGroupRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Admin>::move_kafka_group(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::move_kafka_group(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1473,8 +1833,14 @@ pub mod admin_server {
                         let method = MoveKafkaGroupSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1483,12 +1849,23 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/AddPartitions" => {
                     #[allow(non_camel_case_types)]
                     struct AddPartitionsSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::AddPartitionsRequest> for AddPartitionsSvc<T> {
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::AddPartitionsRequest>
+                    for AddPartitionsSvc<T> {
                         type Response = super::AddPartitionsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::AddPartitionsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AddPartitionsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Admin>::add_partitions(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::add_partitions(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1501,8 +1878,14 @@ pub mod admin_server {
                         let method = AddPartitionsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1511,12 +1894,21 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/AlterStream" => {
                     #[allow(non_camel_case_types)]
                     struct AlterStreamSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::AlterStreamRequest> for AlterStreamSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::AlterStreamRequest>
+                    for AlterStreamSvc<T> {
                         type Response = super::AlterStreamResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::AlterStreamRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AlterStreamRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Admin>::alter_stream(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::alter_stream(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1529,8 +1921,14 @@ pub mod admin_server {
                         let method = AlterStreamSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1539,12 +1937,23 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/StreamSettings" => {
                     #[allow(non_camel_case_types)]
                     struct StreamSettingsSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::StreamSettingsRequest> for StreamSettingsSvc<T> {
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::StreamSettingsRequest>
+                    for StreamSettingsSvc<T> {
                         type Response = super::StreamSettingsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::StreamSettingsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::StreamSettingsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Admin>::stream_settings(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::stream_settings(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1557,8 +1966,14 @@ pub mod admin_server {
                         let method = StreamSettingsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1567,12 +1982,23 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/TrimPartition" => {
                     #[allow(non_camel_case_types)]
                     struct TrimPartitionSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::TrimPartitionRequest> for TrimPartitionSvc<T> {
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::TrimPartitionRequest>
+                    for TrimPartitionSvc<T> {
                         type Response = super::TrimPartitionResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::TrimPartitionRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TrimPartitionRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Admin>::trim_partition(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::trim_partition(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1585,8 +2011,14 @@ pub mod admin_server {
                         let method = TrimPartitionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1595,12 +2027,23 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/PreferLeader" => {
                     #[allow(non_camel_case_types)]
                     struct PreferLeaderSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::PreferLeaderRequest> for PreferLeaderSvc<T> {
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::PreferLeaderRequest>
+                    for PreferLeaderSvc<T> {
                         type Response = super::PreferLeaderResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::PreferLeaderRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PreferLeaderRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Admin>::prefer_leader(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::prefer_leader(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1613,8 +2056,14 @@ pub mod admin_server {
                         let method = PreferLeaderSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1623,12 +2072,23 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/MoveReplicas" => {
                     #[allow(non_camel_case_types)]
                     struct MoveReplicasSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::MoveReplicasRequest> for MoveReplicasSvc<T> {
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::MoveReplicasRequest>
+                    for MoveReplicasSvc<T> {
                         type Response = super::MoveReplicasResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::MoveReplicasRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MoveReplicasRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Admin>::move_replicas(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::move_replicas(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1641,8 +2101,14 @@ pub mod admin_server {
                         let method = MoveReplicasSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1651,12 +2117,21 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/ElectLeader" => {
                     #[allow(non_camel_case_types)]
                     struct ElectLeaderSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::ElectLeaderRequest> for ElectLeaderSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::ElectLeaderRequest>
+                    for ElectLeaderSvc<T> {
                         type Response = super::ElectLeaderResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ElectLeaderRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ElectLeaderRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Admin>::elect_leader(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::elect_leader(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1669,8 +2144,14 @@ pub mod admin_server {
                         let method = ElectLeaderSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1679,12 +2160,21 @@ pub mod admin_server {
                 "/liftbridge.v1.Admin/MasterKeys" => {
                     #[allow(non_camel_case_types)]
                     struct MasterKeysSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::MasterKeysRequest> for MasterKeysSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::MasterKeysRequest>
+                    for MasterKeysSvc<T> {
                         type Response = super::MasterKeysResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::MasterKeysRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MasterKeysRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Admin>::master_keys(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::master_keys(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1697,20 +2187,38 @@ pub mod admin_server {
                         let method = MasterKeysSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -2119,7 +2627,10 @@ pub struct AppliedLimit {
 /// A change in the metadata log.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AccessCommand {
-    #[prost(oneof = "access_command::Change", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(
+        oneof = "access_command::Change",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11"
+    )]
     pub change: ::core::option::Option<access_command::Change>,
 }
 /// Nested message and enum types in `AccessCommand`.
@@ -2210,9 +2721,15 @@ pub struct AccessSnapshot {
 }
 /// Generated client implementations.
 pub mod auth_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Every call also takes the metadata `authorization`, with `Basic` or `Bearer`.
     #[derive(Debug, Clone)]
     pub struct AuthClient<T> {
@@ -2244,16 +2761,22 @@ pub mod auth_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> AuthClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> AuthClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             AuthClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -2293,15 +2816,25 @@ pub mod auth_client {
         pub async fn authenticate(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::SaslMessage>,
-        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::SaslMessage>>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::SaslMessage>>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Auth/Authenticate");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Auth/Authenticate",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Auth", "Authenticate"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Auth", "Authenticate"));
             self.inner.streaming(req, path, codec).await
         }
         /// A login like `Authenticate`, without a token. Then the client sends one more message, with the new verifiers as
@@ -2309,15 +2842,25 @@ pub mod auth_client {
         pub async fn change_password(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::SaslMessage>,
-        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::SaslMessage>>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::SaslMessage>>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Auth/ChangePassword");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Auth/ChangePassword",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Auth", "ChangePassword"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Auth", "ChangePassword"));
             self.inner.streaming(req, path, codec).await
         }
         /// What the server knows about the caller. Needs no right.
@@ -2328,9 +2871,15 @@ pub mod auth_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Auth/WhoAmI");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Auth/WhoAmI",
+            );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Auth", "WhoAmI"));
             self.inner.unary(req, path, codec).await
@@ -2339,13 +2888,21 @@ pub mod auth_client {
 }
 /// Generated server implementations.
 pub mod auth_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with AuthServer.
     #[async_trait]
     pub trait Auth: std::marker::Send + std::marker::Sync + 'static {
         /// Server streaming response type for the Authenticate method.
-        type AuthenticateStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::SaslMessage, tonic::Status>>
+        type AuthenticateStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::SaslMessage, tonic::Status>,
+            >
             + std::marker::Send
             + 'static;
         /// One SASL login. Its state lives in the call, so a load balancer cannot separate its rounds. The server's last
@@ -2353,9 +2910,14 @@ pub mod auth_server {
         async fn authenticate(
             &self,
             request: tonic::Request<tonic::Streaming<super::SaslMessage>>,
-        ) -> std::result::Result<tonic::Response<Self::AuthenticateStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::AuthenticateStream>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the ChangePassword method.
-        type ChangePasswordStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::SaslMessage, tonic::Status>>
+        type ChangePasswordStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::SaslMessage, tonic::Status>,
+            >
             + std::marker::Send
             + 'static;
         /// A login like `Authenticate`, without a token. Then the client sends one more message, with the new verifiers as
@@ -2363,7 +2925,10 @@ pub mod auth_server {
         async fn change_password(
             &self,
             request: tonic::Request<tonic::Streaming<super::SaslMessage>>,
-        ) -> std::result::Result<tonic::Response<Self::ChangePasswordStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::ChangePasswordStream>,
+            tonic::Status,
+        >;
         /// What the server knows about the caller. Needs no right.
         async fn who_am_i(
             &self,
@@ -2392,7 +2957,10 @@ pub mod auth_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -2436,7 +3004,10 @@ pub mod auth_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -2444,16 +3015,22 @@ pub mod auth_server {
                 "/liftbridge.v1.Auth/Authenticate" => {
                     #[allow(non_camel_case_types)]
                     struct AuthenticateSvc<T: Auth>(pub Arc<T>);
-                    impl<T: Auth> tonic::server::StreamingService<super::SaslMessage> for AuthenticateSvc<T> {
+                    impl<T: Auth> tonic::server::StreamingService<super::SaslMessage>
+                    for AuthenticateSvc<T> {
                         type Response = super::SaslMessage;
                         type ResponseStream = T::AuthenticateStream;
-                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<tonic::Streaming<super::SaslMessage>>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Auth>::authenticate(&inner, request).await };
+                            let fut = async move {
+                                <T as Auth>::authenticate(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -2466,8 +3043,14 @@ pub mod auth_server {
                         let method = AuthenticateSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
@@ -2476,16 +3059,22 @@ pub mod auth_server {
                 "/liftbridge.v1.Auth/ChangePassword" => {
                     #[allow(non_camel_case_types)]
                     struct ChangePasswordSvc<T: Auth>(pub Arc<T>);
-                    impl<T: Auth> tonic::server::StreamingService<super::SaslMessage> for ChangePasswordSvc<T> {
+                    impl<T: Auth> tonic::server::StreamingService<super::SaslMessage>
+                    for ChangePasswordSvc<T> {
                         type Response = super::SaslMessage;
                         type ResponseStream = T::ChangePasswordStream;
-                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<tonic::Streaming<super::SaslMessage>>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Auth>::change_password(&inner, request).await };
+                            let fut = async move {
+                                <T as Auth>::change_password(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -2498,8 +3087,14 @@ pub mod auth_server {
                         let method = ChangePasswordSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
@@ -2508,12 +3103,21 @@ pub mod auth_server {
                 "/liftbridge.v1.Auth/WhoAmI" => {
                     #[allow(non_camel_case_types)]
                     struct WhoAmISvc<T: Auth>(pub Arc<T>);
-                    impl<T: Auth> tonic::server::UnaryService<super::WhoAmIRequest> for WhoAmISvc<T> {
+                    impl<T: Auth> tonic::server::UnaryService<super::WhoAmIRequest>
+                    for WhoAmISvc<T> {
                         type Response = super::WhoAmIResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::WhoAmIRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WhoAmIRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Auth>::who_am_i(&inner, request).await };
+                            let fut = async move {
+                                <T as Auth>::who_am_i(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -2526,20 +3130,38 @@ pub mod auth_server {
                         let method = WhoAmISvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -2563,9 +3185,15 @@ pub mod auth_server {
 }
 /// Generated client implementations.
 pub mod access_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     #[derive(Debug, Clone)]
     pub struct AccessClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -2596,16 +3224,22 @@ pub mod access_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> AccessClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> AccessClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             AccessClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -2648,11 +3282,18 @@ pub mod access_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/AddPolicy");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Access/AddPolicy",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "AddPolicy"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Access", "AddPolicy"));
             self.inner.unary(req, path, codec).await
         }
         /// Removes exactly these rules. If one is missing: NOT_FOUND, and nothing changes. Needs `ManageAccess`.
@@ -2663,41 +3304,68 @@ pub mod access_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/RevokePolicy");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Access/RevokePolicy",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "RevokePolicy"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Access", "RevokePolicy"));
             self.inner.unary(req, path, codec).await
         }
         /// Without `ViewAccess`, the caller gets only its own rules.
         pub async fn list_policy(
             &mut self,
             request: impl tonic::IntoRequest<super::ListPolicyRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListPolicyResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListPolicyResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/ListPolicy");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Access/ListPolicy",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "ListPolicy"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Access", "ListPolicy"));
             self.inner.unary(req, path, codec).await
         }
         /// Without `ViewAccess`, the caller can ask only about itself, and gets no rule.
         pub async fn explain_access(
             &mut self,
             request: impl tonic::IntoRequest<super::ExplainAccessRequest>,
-        ) -> std::result::Result<tonic::Response<super::ExplainAccessResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ExplainAccessResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/ExplainAccess");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Access/ExplainAccess",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "ExplainAccess"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Access", "ExplainAccess"));
             self.inner.unary(req, path, codec).await
         }
         /// Needs `ManageAccess`.
@@ -2708,41 +3376,68 @@ pub mod access_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/SetAccessMode");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Access/SetAccessMode",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "SetAccessMode"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Access", "SetAccessMode"));
             self.inner.unary(req, path, codec).await
         }
         /// What each server decides by. Needs `ClusterStatus`.
         pub async fn access_status(
             &mut self,
             request: impl tonic::IntoRequest<super::AccessStatusRequest>,
-        ) -> std::result::Result<tonic::Response<super::AccessStatusResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::AccessStatusResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/AccessStatus");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Access/AccessStatus",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "AccessStatus"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Access", "AccessStatus"));
             self.inner.unary(req, path, codec).await
         }
         /// The requests that this server has denied since its start, or would have in `observe`. Needs `ViewAccess`.
         pub async fn list_denied(
             &mut self,
             request: impl tonic::IntoRequest<super::ListDeniedRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListDeniedResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListDeniedResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/ListDenied");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Access/ListDenied",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "ListDenied"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Access", "ListDenied"));
             self.inner.unary(req, path, codec).await
         }
         /// These two need `ManageAccess`.
@@ -2753,11 +3448,18 @@ pub mod access_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/PutRole");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Access/PutRole",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "PutRole"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Access", "PutRole"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn remove_role(
@@ -2767,26 +3469,43 @@ pub mod access_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/RemoveRole");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Access/RemoveRole",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "RemoveRole"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Access", "RemoveRole"));
             self.inner.unary(req, path, codec).await
         }
         /// Needs `ViewAccess`.
         pub async fn list_roles(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRolesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListRolesResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListRolesResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/ListRoles");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Access/ListRoles",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "ListRoles"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Access", "ListRoles"));
             self.inner.unary(req, path, codec).await
         }
         /// These two need `ManageUsers`. Only a superuser changes a superuser.
@@ -2797,11 +3516,18 @@ pub mod access_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/PutUser");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Access/PutUser",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "PutUser"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Access", "PutUser"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn remove_user(
@@ -2811,26 +3537,43 @@ pub mod access_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/RemoveUser");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Access/RemoveUser",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "RemoveUser"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Access", "RemoveUser"));
             self.inner.unary(req, path, codec).await
         }
         /// Needs `ViewAccess`.
         pub async fn list_users(
             &mut self,
             request: impl tonic::IntoRequest<super::ListUsersRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListUsersResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListUsersResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/ListUsers");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Access/ListUsers",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "ListUsers"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Access", "ListUsers"));
             self.inner.unary(req, path, codec).await
         }
         /// These two need `ManageQuotas`.
@@ -2841,11 +3584,18 @@ pub mod access_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/PutQuota");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Access/PutQuota",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "PutQuota"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Access", "PutQuota"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn remove_quota(
@@ -2855,47 +3605,80 @@ pub mod access_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/RemoveQuota");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Access/RemoveQuota",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "RemoveQuota"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Access", "RemoveQuota"));
             self.inner.unary(req, path, codec).await
         }
         /// These two need `ViewAccess`.
         pub async fn list_quotas(
             &mut self,
             request: impl tonic::IntoRequest<super::ListQuotasRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListQuotasResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListQuotasResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/ListQuotas");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Access/ListQuotas",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "ListQuotas"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Access", "ListQuotas"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn explain_quota(
             &mut self,
             request: impl tonic::IntoRequest<super::ExplainQuotaRequest>,
-        ) -> std::result::Result<tonic::Response<super::ExplainQuotaResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ExplainQuotaResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Access/ExplainQuota");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Access/ExplainQuota",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Access", "ExplainQuota"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Access", "ExplainQuota"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod access_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with AccessServer.
     #[async_trait]
@@ -2914,12 +3697,18 @@ pub mod access_server {
         async fn list_policy(
             &self,
             request: tonic::Request<super::ListPolicyRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListPolicyResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListPolicyResponse>,
+            tonic::Status,
+        >;
         /// Without `ViewAccess`, the caller can ask only about itself, and gets no rule.
         async fn explain_access(
             &self,
             request: tonic::Request<super::ExplainAccessRequest>,
-        ) -> std::result::Result<tonic::Response<super::ExplainAccessResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ExplainAccessResponse>,
+            tonic::Status,
+        >;
         /// Needs `ManageAccess`.
         async fn set_access_mode(
             &self,
@@ -2929,12 +3718,18 @@ pub mod access_server {
         async fn access_status(
             &self,
             request: tonic::Request<super::AccessStatusRequest>,
-        ) -> std::result::Result<tonic::Response<super::AccessStatusResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AccessStatusResponse>,
+            tonic::Status,
+        >;
         /// The requests that this server has denied since its start, or would have in `observe`. Needs `ViewAccess`.
         async fn list_denied(
             &self,
             request: tonic::Request<super::ListDeniedRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListDeniedResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListDeniedResponse>,
+            tonic::Status,
+        >;
         /// These two need `ManageAccess`.
         async fn put_role(
             &self,
@@ -2948,7 +3743,10 @@ pub mod access_server {
         async fn list_roles(
             &self,
             request: tonic::Request<super::ListRolesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListRolesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListRolesResponse>,
+            tonic::Status,
+        >;
         /// These two need `ManageUsers`. Only a superuser changes a superuser.
         async fn put_user(
             &self,
@@ -2962,7 +3760,10 @@ pub mod access_server {
         async fn list_users(
             &self,
             request: tonic::Request<super::ListUsersRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListUsersResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListUsersResponse>,
+            tonic::Status,
+        >;
         /// These two need `ManageQuotas`.
         async fn put_quota(
             &self,
@@ -2976,11 +3777,17 @@ pub mod access_server {
         async fn list_quotas(
             &self,
             request: tonic::Request<super::ListQuotasRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListQuotasResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListQuotasResponse>,
+            tonic::Status,
+        >;
         async fn explain_quota(
             &self,
             request: tonic::Request<super::ExplainQuotaRequest>,
-        ) -> std::result::Result<tonic::Response<super::ExplainQuotaResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ExplainQuotaResponse>,
+            tonic::Status,
+        >;
     }
     #[derive(Debug)]
     pub struct AccessServer<T> {
@@ -3003,7 +3810,10 @@ pub mod access_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -3047,7 +3857,10 @@ pub mod access_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -3055,12 +3868,21 @@ pub mod access_server {
                 "/liftbridge.v1.Access/AddPolicy" => {
                     #[allow(non_camel_case_types)]
                     struct AddPolicySvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::ChangePolicy> for AddPolicySvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::ChangePolicy>
+                    for AddPolicySvc<T> {
                         type Response = super::PolicyChanged;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ChangePolicy>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangePolicy>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Access>::add_policy(&inner, request).await };
+                            let fut = async move {
+                                <T as Access>::add_policy(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3073,8 +3895,14 @@ pub mod access_server {
                         let method = AddPolicySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -3083,12 +3911,21 @@ pub mod access_server {
                 "/liftbridge.v1.Access/RevokePolicy" => {
                     #[allow(non_camel_case_types)]
                     struct RevokePolicySvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::ChangePolicy> for RevokePolicySvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::ChangePolicy>
+                    for RevokePolicySvc<T> {
                         type Response = super::PolicyChanged;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ChangePolicy>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangePolicy>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Access>::revoke_policy(&inner, request).await };
+                            let fut = async move {
+                                <T as Access>::revoke_policy(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3101,8 +3938,14 @@ pub mod access_server {
                         let method = RevokePolicySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -3111,12 +3954,21 @@ pub mod access_server {
                 "/liftbridge.v1.Access/ListPolicy" => {
                     #[allow(non_camel_case_types)]
                     struct ListPolicySvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::ListPolicyRequest> for ListPolicySvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::ListPolicyRequest>
+                    for ListPolicySvc<T> {
                         type Response = super::ListPolicyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListPolicyRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListPolicyRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Access>::list_policy(&inner, request).await };
+                            let fut = async move {
+                                <T as Access>::list_policy(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3129,8 +3981,14 @@ pub mod access_server {
                         let method = ListPolicySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -3139,12 +3997,23 @@ pub mod access_server {
                 "/liftbridge.v1.Access/ExplainAccess" => {
                     #[allow(non_camel_case_types)]
                     struct ExplainAccessSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::ExplainAccessRequest> for ExplainAccessSvc<T> {
+                    impl<
+                        T: Access,
+                    > tonic::server::UnaryService<super::ExplainAccessRequest>
+                    for ExplainAccessSvc<T> {
                         type Response = super::ExplainAccessResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ExplainAccessRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExplainAccessRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Access>::explain_access(&inner, request).await };
+                            let fut = async move {
+                                <T as Access>::explain_access(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3157,8 +4026,14 @@ pub mod access_server {
                         let method = ExplainAccessSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -3167,12 +4042,23 @@ pub mod access_server {
                 "/liftbridge.v1.Access/SetAccessMode" => {
                     #[allow(non_camel_case_types)]
                     struct SetAccessModeSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::SetAccessModeRequest> for SetAccessModeSvc<T> {
+                    impl<
+                        T: Access,
+                    > tonic::server::UnaryService<super::SetAccessModeRequest>
+                    for SetAccessModeSvc<T> {
                         type Response = super::PolicyChanged;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::SetAccessModeRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetAccessModeRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Access>::set_access_mode(&inner, request).await };
+                            let fut = async move {
+                                <T as Access>::set_access_mode(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3185,8 +4071,14 @@ pub mod access_server {
                         let method = SetAccessModeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -3195,12 +4087,23 @@ pub mod access_server {
                 "/liftbridge.v1.Access/AccessStatus" => {
                     #[allow(non_camel_case_types)]
                     struct AccessStatusSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::AccessStatusRequest> for AccessStatusSvc<T> {
+                    impl<
+                        T: Access,
+                    > tonic::server::UnaryService<super::AccessStatusRequest>
+                    for AccessStatusSvc<T> {
                         type Response = super::AccessStatusResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::AccessStatusRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AccessStatusRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Access>::access_status(&inner, request).await };
+                            let fut = async move {
+                                <T as Access>::access_status(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3213,8 +4116,14 @@ pub mod access_server {
                         let method = AccessStatusSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -3223,12 +4132,21 @@ pub mod access_server {
                 "/liftbridge.v1.Access/ListDenied" => {
                     #[allow(non_camel_case_types)]
                     struct ListDeniedSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::ListDeniedRequest> for ListDeniedSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::ListDeniedRequest>
+                    for ListDeniedSvc<T> {
                         type Response = super::ListDeniedResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListDeniedRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListDeniedRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Access>::list_denied(&inner, request).await };
+                            let fut = async move {
+                                <T as Access>::list_denied(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3241,8 +4159,14 @@ pub mod access_server {
                         let method = ListDeniedSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -3251,12 +4175,21 @@ pub mod access_server {
                 "/liftbridge.v1.Access/PutRole" => {
                     #[allow(non_camel_case_types)]
                     struct PutRoleSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::PutRoleRequest> for PutRoleSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::PutRoleRequest>
+                    for PutRoleSvc<T> {
                         type Response = super::PolicyChanged;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::PutRoleRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PutRoleRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Access>::put_role(&inner, request).await };
+                            let fut = async move {
+                                <T as Access>::put_role(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3269,8 +4202,14 @@ pub mod access_server {
                         let method = PutRoleSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -3279,12 +4218,23 @@ pub mod access_server {
                 "/liftbridge.v1.Access/RemoveRole" => {
                     #[allow(non_camel_case_types)]
                     struct RemoveRoleSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::RemoveNamedRequest> for RemoveRoleSvc<T> {
+                    impl<
+                        T: Access,
+                    > tonic::server::UnaryService<super::RemoveNamedRequest>
+                    for RemoveRoleSvc<T> {
                         type Response = super::PolicyChanged;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::RemoveNamedRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveNamedRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Access>::remove_role(&inner, request).await };
+                            let fut = async move {
+                                <T as Access>::remove_role(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3297,8 +4247,14 @@ pub mod access_server {
                         let method = RemoveRoleSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -3307,12 +4263,21 @@ pub mod access_server {
                 "/liftbridge.v1.Access/ListRoles" => {
                     #[allow(non_camel_case_types)]
                     struct ListRolesSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::ListRolesRequest> for ListRolesSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::ListRolesRequest>
+                    for ListRolesSvc<T> {
                         type Response = super::ListRolesResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListRolesRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListRolesRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Access>::list_roles(&inner, request).await };
+                            let fut = async move {
+                                <T as Access>::list_roles(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3325,8 +4290,14 @@ pub mod access_server {
                         let method = ListRolesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -3335,12 +4306,21 @@ pub mod access_server {
                 "/liftbridge.v1.Access/PutUser" => {
                     #[allow(non_camel_case_types)]
                     struct PutUserSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::PutUserRequest> for PutUserSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::PutUserRequest>
+                    for PutUserSvc<T> {
                         type Response = super::PolicyChanged;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::PutUserRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PutUserRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Access>::put_user(&inner, request).await };
+                            let fut = async move {
+                                <T as Access>::put_user(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3353,8 +4333,14 @@ pub mod access_server {
                         let method = PutUserSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -3363,12 +4349,23 @@ pub mod access_server {
                 "/liftbridge.v1.Access/RemoveUser" => {
                     #[allow(non_camel_case_types)]
                     struct RemoveUserSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::RemoveNamedRequest> for RemoveUserSvc<T> {
+                    impl<
+                        T: Access,
+                    > tonic::server::UnaryService<super::RemoveNamedRequest>
+                    for RemoveUserSvc<T> {
                         type Response = super::PolicyChanged;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::RemoveNamedRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveNamedRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Access>::remove_user(&inner, request).await };
+                            let fut = async move {
+                                <T as Access>::remove_user(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3381,8 +4378,14 @@ pub mod access_server {
                         let method = RemoveUserSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -3391,12 +4394,21 @@ pub mod access_server {
                 "/liftbridge.v1.Access/ListUsers" => {
                     #[allow(non_camel_case_types)]
                     struct ListUsersSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::ListUsersRequest> for ListUsersSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::ListUsersRequest>
+                    for ListUsersSvc<T> {
                         type Response = super::ListUsersResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListUsersRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListUsersRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Access>::list_users(&inner, request).await };
+                            let fut = async move {
+                                <T as Access>::list_users(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3409,8 +4421,14 @@ pub mod access_server {
                         let method = ListUsersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -3419,12 +4437,21 @@ pub mod access_server {
                 "/liftbridge.v1.Access/PutQuota" => {
                     #[allow(non_camel_case_types)]
                     struct PutQuotaSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::Quota> for PutQuotaSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::Quota>
+                    for PutQuotaSvc<T> {
                         type Response = super::PolicyChanged;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::Quota>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::Quota>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Access>::put_quota(&inner, request).await };
+                            let fut = async move {
+                                <T as Access>::put_quota(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3437,8 +4464,14 @@ pub mod access_server {
                         let method = PutQuotaSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -3447,12 +4480,23 @@ pub mod access_server {
                 "/liftbridge.v1.Access/RemoveQuota" => {
                     #[allow(non_camel_case_types)]
                     struct RemoveQuotaSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::RemoveQuotaRequest> for RemoveQuotaSvc<T> {
+                    impl<
+                        T: Access,
+                    > tonic::server::UnaryService<super::RemoveQuotaRequest>
+                    for RemoveQuotaSvc<T> {
                         type Response = super::PolicyChanged;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::RemoveQuotaRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveQuotaRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Access>::remove_quota(&inner, request).await };
+                            let fut = async move {
+                                <T as Access>::remove_quota(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3465,8 +4509,14 @@ pub mod access_server {
                         let method = RemoveQuotaSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -3475,12 +4525,21 @@ pub mod access_server {
                 "/liftbridge.v1.Access/ListQuotas" => {
                     #[allow(non_camel_case_types)]
                     struct ListQuotasSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::ListQuotasRequest> for ListQuotasSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::ListQuotasRequest>
+                    for ListQuotasSvc<T> {
                         type Response = super::ListQuotasResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListQuotasRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListQuotasRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Access>::list_quotas(&inner, request).await };
+                            let fut = async move {
+                                <T as Access>::list_quotas(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3493,8 +4552,14 @@ pub mod access_server {
                         let method = ListQuotasSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -3503,12 +4568,23 @@ pub mod access_server {
                 "/liftbridge.v1.Access/ExplainQuota" => {
                     #[allow(non_camel_case_types)]
                     struct ExplainQuotaSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::ExplainQuotaRequest> for ExplainQuotaSvc<T> {
+                    impl<
+                        T: Access,
+                    > tonic::server::UnaryService<super::ExplainQuotaRequest>
+                    for ExplainQuotaSvc<T> {
                         type Response = super::ExplainQuotaResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ExplainQuotaRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExplainQuotaRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Access>::explain_quota(&inner, request).await };
+                            let fut = async move {
+                                <T as Access>::explain_quota(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3521,20 +4597,38 @@ pub mod access_server {
                         let method = ExplainQuotaSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -5965,9 +7059,15 @@ impl UpgradeState {
 }
 /// Generated client implementations.
 pub mod operations_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     #[derive(Debug, Clone)]
     pub struct OperationsClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -5998,16 +7098,22 @@ pub mod operations_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> OperationsClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> OperationsClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             OperationsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -6046,15 +7152,25 @@ pub mod operations_client {
         pub async fn describe_servers(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeServersRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeServersResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeServersResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/DescribeServers");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/DescribeServers",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "DescribeServers"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "DescribeServers"));
             self.inner.unary(req, path, codec).await
         }
         /// Raises the feature level to the highest that all servers understand. Older releases refuse the data from then on.
@@ -6062,15 +7178,25 @@ pub mod operations_client {
         pub async fn finalize_upgrade(
             &mut self,
             request: impl tonic::IntoRequest<super::FinalizeUpgradeRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeServersResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeServersResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/FinalizeUpgrade");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/FinalizeUpgrade",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "FinalizeUpgrade"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "FinalizeUpgrade"));
             self.inner.unary(req, path, codec).await
         }
         /// A server in maintenance keeps its replicas, and leads only partitions that no other server can lead. Any server
@@ -6078,75 +7204,127 @@ pub mod operations_client {
         pub async fn set_maintenance(
             &mut self,
             request: impl tonic::IntoRequest<super::SetMaintenanceRequest>,
-        ) -> std::result::Result<tonic::Response<super::SetMaintenanceResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::SetMaintenanceResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/SetMaintenance");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/SetMaintenance",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "SetMaintenance"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "SetMaintenance"));
             self.inner.unary(req, path, codec).await
         }
         /// The settings of the called server. Secrets are replaced.
         pub async fn show_settings(
             &mut self,
             request: impl tonic::IntoRequest<super::ShowSettingsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ShowSettingsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ShowSettingsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/ShowSettings");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/ShowSettings",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "ShowSettings"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "ShowSettings"));
             self.inner.unary(req, path, codec).await
         }
         /// Changes the log levels of the called server for a while. INVALID_ARGUMENT: the text says what is wrong.
         pub async fn set_log_levels(
             &mut self,
             request: impl tonic::IntoRequest<super::SetLogLevelsRequest>,
-        ) -> std::result::Result<tonic::Response<super::SetLogLevelsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::SetLogLevelsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/SetLogLevels");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/SetLogLevels",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "SetLogLevels"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "SetLogLevels"));
             self.inner.unary(req, path, codec).await
         }
         /// The metrics, the newest log lines and the state of the process of the called server. It needs no majority.
         pub async fn diagnose(
             &mut self,
             request: impl tonic::IntoRequest<super::DiagnoseRequest>,
-        ) -> std::result::Result<tonic::Response<super::DiagnoseResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::DiagnoseResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/Diagnose");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/Diagnose",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "Diagnose"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "Diagnose"));
             self.inner.unary(req, path, codec).await
         }
         /// The names of producers, in pages. Any server answers.
         pub async fn list_producer_names(
             &mut self,
             request: impl tonic::IntoRequest<super::ListProducerNamesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListProducerNamesResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListProducerNamesResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/ListProducerNames");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/ListProducerNames",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "ListProducerNames"));
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("liftbridge.v1.Operations", "ListProducerNames"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Gives names of producers to another user, or frees them. Any server answers once the change is committed.
@@ -6154,15 +7332,27 @@ pub mod operations_client {
         pub async fn release_producer_names(
             &mut self,
             request: impl tonic::IntoRequest<super::ReleaseProducerNamesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReleaseProducerNamesResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ReleaseProducerNamesResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/ReleaseProducerNames");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/ReleaseProducerNames",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "ReleaseProducerNames"));
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("liftbridge.v1.Operations", "ReleaseProducerNames"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Moves a group without members. All partitions are checked before the first one changes. Any server answers.
@@ -6175,11 +7365,18 @@ pub mod operations_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/SeekGroup");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/SeekGroup",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "SeekGroup"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "SeekGroup"));
             self.inner.unary(req, path, codec).await
         }
         /// How many messages wait for a reader at some positions, as the metrics count them. Any server answers.
@@ -6187,15 +7384,25 @@ pub mod operations_client {
         pub async fn measure_lag(
             &mut self,
             request: impl tonic::IntoRequest<super::MeasureLagRequest>,
-        ) -> std::result::Result<tonic::Response<super::MeasureLagResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::MeasureLagResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/MeasureLag");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/MeasureLag",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "MeasureLag"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "MeasureLag"));
             self.inner.unary(req, path, codec).await
         }
         /// Removes all messages before a position. All partitions are checked before the first one changes. Any server answers.
@@ -6207,56 +7414,93 @@ pub mod operations_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/TrimStream");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/TrimStream",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "TrimStream"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "TrimStream"));
             self.inner.unary(req, path, codec).await
         }
         /// What a new stream gets if its creator does not choose. Any server answers.
         pub async fn stream_defaults(
             &mut self,
             request: impl tonic::IntoRequest<super::StreamDefaultsRequest>,
-        ) -> std::result::Result<tonic::Response<super::StreamDefaultsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::StreamDefaultsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/StreamDefaults");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/StreamDefaults",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "StreamDefaults"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "StreamDefaults"));
             self.inner.unary(req, path, codec).await
         }
         /// How much each stream holds that the client may see. Any server answers.
         pub async fn measure_streams(
             &mut self,
             request: impl tonic::IntoRequest<super::MeasureStreamsRequest>,
-        ) -> std::result::Result<tonic::Response<super::MeasureStreamsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::MeasureStreamsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/MeasureStreams");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/MeasureStreams",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "MeasureStreams"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "MeasureStreams"));
             self.inner.unary(req, path, codec).await
         }
         /// The running and queued moves of replicas, with their progress. Any server answers.
         pub async fn list_moves(
             &mut self,
             request: impl tonic::IntoRequest<super::ListMovesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListMovesResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListMovesResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/ListMoves");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/ListMoves",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "ListMoves"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "ListMoves"));
             self.inner.unary(req, path, codec).await
         }
         /// Cancels moves, so that the old replicas stay, and lists them. Moves that change the number of replicas go on, and a
@@ -6265,30 +7509,52 @@ pub mod operations_client {
         pub async fn cancel_moves(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelMovesRequest>,
-        ) -> std::result::Result<tonic::Response<super::MoveReplicasResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::MoveReplicasResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/CancelMoves");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/CancelMoves",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "CancelMoves"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "CancelMoves"));
             self.inner.unary(req, path, codec).await
         }
         /// The state of automatic balancing, and what is wrong with the placement. Any server answers without asking others.
         pub async fn describe_balancing(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeBalancingRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeBalancingResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeBalancingResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/DescribeBalancing");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/DescribeBalancing",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "DescribeBalancing"));
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("liftbridge.v1.Operations", "DescribeBalancing"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Switches automatic balancing, and limits all moves. Any server answers once the change is committed.
@@ -6296,22 +7562,38 @@ pub mod operations_client {
         pub async fn set_balancing(
             &mut self,
             request: impl tonic::IntoRequest<super::SetBalancingRequest>,
-        ) -> std::result::Result<tonic::Response<super::BalancingSettings>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::BalancingSettings>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Operations/SetBalancing");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/SetBalancing",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Operations", "SetBalancing"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "SetBalancing"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod operations_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with OperationsServer.
     #[async_trait]
@@ -6320,45 +7602,69 @@ pub mod operations_server {
         async fn describe_servers(
             &self,
             request: tonic::Request<super::DescribeServersRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeServersResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeServersResponse>,
+            tonic::Status,
+        >;
         /// Raises the feature level to the highest that all servers understand. Older releases refuse the data from then on.
         /// Any server answers. FAILED_PRECONDITION: a server is silent or older; the text names it.
         async fn finalize_upgrade(
             &self,
             request: tonic::Request<super::FinalizeUpgradeRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeServersResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeServersResponse>,
+            tonic::Status,
+        >;
         /// A server in maintenance keeps its replicas, and leads only partitions that no other server can lead. Any server
         /// answers once the change is committed. NOT_FOUND: there is no such server.
         async fn set_maintenance(
             &self,
             request: tonic::Request<super::SetMaintenanceRequest>,
-        ) -> std::result::Result<tonic::Response<super::SetMaintenanceResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::SetMaintenanceResponse>,
+            tonic::Status,
+        >;
         /// The settings of the called server. Secrets are replaced.
         async fn show_settings(
             &self,
             request: tonic::Request<super::ShowSettingsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ShowSettingsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ShowSettingsResponse>,
+            tonic::Status,
+        >;
         /// Changes the log levels of the called server for a while. INVALID_ARGUMENT: the text says what is wrong.
         async fn set_log_levels(
             &self,
             request: tonic::Request<super::SetLogLevelsRequest>,
-        ) -> std::result::Result<tonic::Response<super::SetLogLevelsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::SetLogLevelsResponse>,
+            tonic::Status,
+        >;
         /// The metrics, the newest log lines and the state of the process of the called server. It needs no majority.
         async fn diagnose(
             &self,
             request: tonic::Request<super::DiagnoseRequest>,
-        ) -> std::result::Result<tonic::Response<super::DiagnoseResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DiagnoseResponse>,
+            tonic::Status,
+        >;
         /// The names of producers, in pages. Any server answers.
         async fn list_producer_names(
             &self,
             request: tonic::Request<super::ListProducerNamesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListProducerNamesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListProducerNamesResponse>,
+            tonic::Status,
+        >;
         /// Gives names of producers to another user, or frees them. Any server answers once the change is committed.
         /// NOT_FOUND: there is no such name. FAILED_PRECONDITION: the cluster is below feature level 10.
         async fn release_producer_names(
             &self,
             request: tonic::Request<super::ReleaseProducerNamesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReleaseProducerNamesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ReleaseProducerNamesResponse>,
+            tonic::Status,
+        >;
         /// Moves a group without members. All partitions are checked before the first one changes. Any server answers.
         /// OUT_OF_RANGE: the offset is beyond the end of a partition. FAILED_PRECONDITION: the group has members.
         /// UNIMPLEMENTED: the cluster is below feature level 16.
@@ -6371,7 +7677,10 @@ pub mod operations_server {
         async fn measure_lag(
             &self,
             request: tonic::Request<super::MeasureLagRequest>,
-        ) -> std::result::Result<tonic::Response<super::MeasureLagResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::MeasureLagResponse>,
+            tonic::Status,
+        >;
         /// Removes all messages before a position. All partitions are checked before the first one changes. Any server answers.
         /// OUT_OF_RANGE: the offset is beyond the end of a partition. FAILED_PRECONDITION: a transaction is open before it.
         async fn trim_stream(
@@ -6382,35 +7691,53 @@ pub mod operations_server {
         async fn stream_defaults(
             &self,
             request: tonic::Request<super::StreamDefaultsRequest>,
-        ) -> std::result::Result<tonic::Response<super::StreamDefaultsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::StreamDefaultsResponse>,
+            tonic::Status,
+        >;
         /// How much each stream holds that the client may see. Any server answers.
         async fn measure_streams(
             &self,
             request: tonic::Request<super::MeasureStreamsRequest>,
-        ) -> std::result::Result<tonic::Response<super::MeasureStreamsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::MeasureStreamsResponse>,
+            tonic::Status,
+        >;
         /// The running and queued moves of replicas, with their progress. Any server answers.
         async fn list_moves(
             &self,
             request: tonic::Request<super::ListMovesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListMovesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListMovesResponse>,
+            tonic::Status,
+        >;
         /// Cancels moves, so that the old replicas stay, and lists them. Moves that change the number of replicas go on, and a
         /// drained server stays drained. Any server answers once the change is committed. NOT_FOUND: there is no such stream
         /// or partition. FAILED_PRECONDITION: the cluster is below feature level 21.
         async fn cancel_moves(
             &self,
             request: tonic::Request<super::CancelMovesRequest>,
-        ) -> std::result::Result<tonic::Response<super::MoveReplicasResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::MoveReplicasResponse>,
+            tonic::Status,
+        >;
         /// The state of automatic balancing, and what is wrong with the placement. Any server answers without asking others.
         async fn describe_balancing(
             &self,
             request: tonic::Request<super::DescribeBalancingRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeBalancingResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeBalancingResponse>,
+            tonic::Status,
+        >;
         /// Switches automatic balancing, and limits all moves. Any server answers once the change is committed.
         /// FAILED_PRECONDITION: the cluster is below feature level 21.
         async fn set_balancing(
             &self,
             request: tonic::Request<super::SetBalancingRequest>,
-        ) -> std::result::Result<tonic::Response<super::BalancingSettings>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::BalancingSettings>,
+            tonic::Status,
+        >;
     }
     #[derive(Debug)]
     pub struct OperationsServer<T> {
@@ -6433,7 +7760,10 @@ pub mod operations_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -6477,7 +7807,10 @@ pub mod operations_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -6485,12 +7818,23 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/DescribeServers" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeServersSvc<T: Operations>(pub Arc<T>);
-                    impl<T: Operations> tonic::server::UnaryService<super::DescribeServersRequest> for DescribeServersSvc<T> {
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::DescribeServersRequest>
+                    for DescribeServersSvc<T> {
                         type Response = super::DescribeServersResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::DescribeServersRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeServersRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Operations>::describe_servers(&inner, request).await };
+                            let fut = async move {
+                                <T as Operations>::describe_servers(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6503,8 +7847,14 @@ pub mod operations_server {
                         let method = DescribeServersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -6513,12 +7863,23 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/FinalizeUpgrade" => {
                     #[allow(non_camel_case_types)]
                     struct FinalizeUpgradeSvc<T: Operations>(pub Arc<T>);
-                    impl<T: Operations> tonic::server::UnaryService<super::FinalizeUpgradeRequest> for FinalizeUpgradeSvc<T> {
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::FinalizeUpgradeRequest>
+                    for FinalizeUpgradeSvc<T> {
                         type Response = super::DescribeServersResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::FinalizeUpgradeRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FinalizeUpgradeRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Operations>::finalize_upgrade(&inner, request).await };
+                            let fut = async move {
+                                <T as Operations>::finalize_upgrade(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6531,8 +7892,14 @@ pub mod operations_server {
                         let method = FinalizeUpgradeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -6541,12 +7908,23 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/SetMaintenance" => {
                     #[allow(non_camel_case_types)]
                     struct SetMaintenanceSvc<T: Operations>(pub Arc<T>);
-                    impl<T: Operations> tonic::server::UnaryService<super::SetMaintenanceRequest> for SetMaintenanceSvc<T> {
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::SetMaintenanceRequest>
+                    for SetMaintenanceSvc<T> {
                         type Response = super::SetMaintenanceResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::SetMaintenanceRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetMaintenanceRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Operations>::set_maintenance(&inner, request).await };
+                            let fut = async move {
+                                <T as Operations>::set_maintenance(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6559,8 +7937,14 @@ pub mod operations_server {
                         let method = SetMaintenanceSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -6569,12 +7953,23 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/ShowSettings" => {
                     #[allow(non_camel_case_types)]
                     struct ShowSettingsSvc<T: Operations>(pub Arc<T>);
-                    impl<T: Operations> tonic::server::UnaryService<super::ShowSettingsRequest> for ShowSettingsSvc<T> {
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::ShowSettingsRequest>
+                    for ShowSettingsSvc<T> {
                         type Response = super::ShowSettingsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ShowSettingsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ShowSettingsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Operations>::show_settings(&inner, request).await };
+                            let fut = async move {
+                                <T as Operations>::show_settings(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6587,8 +7982,14 @@ pub mod operations_server {
                         let method = ShowSettingsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -6597,12 +7998,23 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/SetLogLevels" => {
                     #[allow(non_camel_case_types)]
                     struct SetLogLevelsSvc<T: Operations>(pub Arc<T>);
-                    impl<T: Operations> tonic::server::UnaryService<super::SetLogLevelsRequest> for SetLogLevelsSvc<T> {
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::SetLogLevelsRequest>
+                    for SetLogLevelsSvc<T> {
                         type Response = super::SetLogLevelsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::SetLogLevelsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetLogLevelsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Operations>::set_log_levels(&inner, request).await };
+                            let fut = async move {
+                                <T as Operations>::set_log_levels(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6615,8 +8027,14 @@ pub mod operations_server {
                         let method = SetLogLevelsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -6625,12 +8043,23 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/Diagnose" => {
                     #[allow(non_camel_case_types)]
                     struct DiagnoseSvc<T: Operations>(pub Arc<T>);
-                    impl<T: Operations> tonic::server::UnaryService<super::DiagnoseRequest> for DiagnoseSvc<T> {
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::DiagnoseRequest>
+                    for DiagnoseSvc<T> {
                         type Response = super::DiagnoseResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::DiagnoseRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DiagnoseRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Operations>::diagnose(&inner, request).await };
+                            let fut = async move {
+                                <T as Operations>::diagnose(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6643,8 +8072,14 @@ pub mod operations_server {
                         let method = DiagnoseSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -6653,12 +8088,24 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/ListProducerNames" => {
                     #[allow(non_camel_case_types)]
                     struct ListProducerNamesSvc<T: Operations>(pub Arc<T>);
-                    impl<T: Operations> tonic::server::UnaryService<super::ListProducerNamesRequest> for ListProducerNamesSvc<T> {
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::ListProducerNamesRequest>
+                    for ListProducerNamesSvc<T> {
                         type Response = super::ListProducerNamesResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListProducerNamesRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListProducerNamesRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Operations>::list_producer_names(&inner, request).await };
+                            let fut = async move {
+                                <T as Operations>::list_producer_names(&inner, request)
+                                    .await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6671,8 +8118,14 @@ pub mod operations_server {
                         let method = ListProducerNamesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -6681,15 +8134,24 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/ReleaseProducerNames" => {
                     #[allow(non_camel_case_types)]
                     struct ReleaseProducerNamesSvc<T: Operations>(pub Arc<T>);
-                    impl<T: Operations> tonic::server::UnaryService<super::ReleaseProducerNamesRequest> for ReleaseProducerNamesSvc<T> {
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::ReleaseProducerNamesRequest>
+                    for ReleaseProducerNamesSvc<T> {
                         type Response = super::ReleaseProducerNamesResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReleaseProducerNamesRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Operations>::release_producer_names(&inner, request).await };
+                            let fut = async move {
+                                <T as Operations>::release_producer_names(&inner, request)
+                                    .await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6702,8 +8164,14 @@ pub mod operations_server {
                         let method = ReleaseProducerNamesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -6712,12 +8180,23 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/SeekGroup" => {
                     #[allow(non_camel_case_types)]
                     struct SeekGroupSvc<T: Operations>(pub Arc<T>);
-                    impl<T: Operations> tonic::server::UnaryService<super::SeekGroupRequest> for SeekGroupSvc<T> {
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::SeekGroupRequest>
+                    for SeekGroupSvc<T> {
                         type Response = super::PartitionMoves;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::SeekGroupRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SeekGroupRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Operations>::seek_group(&inner, request).await };
+                            let fut = async move {
+                                <T as Operations>::seek_group(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6730,8 +8209,14 @@ pub mod operations_server {
                         let method = SeekGroupSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -6740,12 +8225,23 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/MeasureLag" => {
                     #[allow(non_camel_case_types)]
                     struct MeasureLagSvc<T: Operations>(pub Arc<T>);
-                    impl<T: Operations> tonic::server::UnaryService<super::MeasureLagRequest> for MeasureLagSvc<T> {
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::MeasureLagRequest>
+                    for MeasureLagSvc<T> {
                         type Response = super::MeasureLagResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::MeasureLagRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MeasureLagRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Operations>::measure_lag(&inner, request).await };
+                            let fut = async move {
+                                <T as Operations>::measure_lag(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6758,8 +8254,14 @@ pub mod operations_server {
                         let method = MeasureLagSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -6768,12 +8270,23 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/TrimStream" => {
                     #[allow(non_camel_case_types)]
                     struct TrimStreamSvc<T: Operations>(pub Arc<T>);
-                    impl<T: Operations> tonic::server::UnaryService<super::TrimStreamRequest> for TrimStreamSvc<T> {
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::TrimStreamRequest>
+                    for TrimStreamSvc<T> {
                         type Response = super::PartitionMoves;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::TrimStreamRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TrimStreamRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Operations>::trim_stream(&inner, request).await };
+                            let fut = async move {
+                                <T as Operations>::trim_stream(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6786,8 +8299,14 @@ pub mod operations_server {
                         let method = TrimStreamSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -6796,12 +8315,23 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/StreamDefaults" => {
                     #[allow(non_camel_case_types)]
                     struct StreamDefaultsSvc<T: Operations>(pub Arc<T>);
-                    impl<T: Operations> tonic::server::UnaryService<super::StreamDefaultsRequest> for StreamDefaultsSvc<T> {
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::StreamDefaultsRequest>
+                    for StreamDefaultsSvc<T> {
                         type Response = super::StreamDefaultsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::StreamDefaultsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::StreamDefaultsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Operations>::stream_defaults(&inner, request).await };
+                            let fut = async move {
+                                <T as Operations>::stream_defaults(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6814,8 +8344,14 @@ pub mod operations_server {
                         let method = StreamDefaultsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -6824,12 +8360,23 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/MeasureStreams" => {
                     #[allow(non_camel_case_types)]
                     struct MeasureStreamsSvc<T: Operations>(pub Arc<T>);
-                    impl<T: Operations> tonic::server::UnaryService<super::MeasureStreamsRequest> for MeasureStreamsSvc<T> {
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::MeasureStreamsRequest>
+                    for MeasureStreamsSvc<T> {
                         type Response = super::MeasureStreamsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::MeasureStreamsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MeasureStreamsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Operations>::measure_streams(&inner, request).await };
+                            let fut = async move {
+                                <T as Operations>::measure_streams(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6842,8 +8389,14 @@ pub mod operations_server {
                         let method = MeasureStreamsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -6852,12 +8405,23 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/ListMoves" => {
                     #[allow(non_camel_case_types)]
                     struct ListMovesSvc<T: Operations>(pub Arc<T>);
-                    impl<T: Operations> tonic::server::UnaryService<super::ListMovesRequest> for ListMovesSvc<T> {
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::ListMovesRequest>
+                    for ListMovesSvc<T> {
                         type Response = super::ListMovesResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListMovesRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListMovesRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Operations>::list_moves(&inner, request).await };
+                            let fut = async move {
+                                <T as Operations>::list_moves(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6870,8 +8434,14 @@ pub mod operations_server {
                         let method = ListMovesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -6880,12 +8450,23 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/CancelMoves" => {
                     #[allow(non_camel_case_types)]
                     struct CancelMovesSvc<T: Operations>(pub Arc<T>);
-                    impl<T: Operations> tonic::server::UnaryService<super::CancelMovesRequest> for CancelMovesSvc<T> {
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::CancelMovesRequest>
+                    for CancelMovesSvc<T> {
                         type Response = super::MoveReplicasResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::CancelMovesRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CancelMovesRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Operations>::cancel_moves(&inner, request).await };
+                            let fut = async move {
+                                <T as Operations>::cancel_moves(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6898,8 +8479,14 @@ pub mod operations_server {
                         let method = CancelMovesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -6908,12 +8495,23 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/DescribeBalancing" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeBalancingSvc<T: Operations>(pub Arc<T>);
-                    impl<T: Operations> tonic::server::UnaryService<super::DescribeBalancingRequest> for DescribeBalancingSvc<T> {
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::DescribeBalancingRequest>
+                    for DescribeBalancingSvc<T> {
                         type Response = super::DescribeBalancingResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::DescribeBalancingRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeBalancingRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Operations>::describe_balancing(&inner, request).await };
+                            let fut = async move {
+                                <T as Operations>::describe_balancing(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6926,8 +8524,14 @@ pub mod operations_server {
                         let method = DescribeBalancingSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -6936,12 +8540,23 @@ pub mod operations_server {
                 "/liftbridge.v1.Operations/SetBalancing" => {
                     #[allow(non_camel_case_types)]
                     struct SetBalancingSvc<T: Operations>(pub Arc<T>);
-                    impl<T: Operations> tonic::server::UnaryService<super::SetBalancingRequest> for SetBalancingSvc<T> {
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::SetBalancingRequest>
+                    for SetBalancingSvc<T> {
                         type Response = super::BalancingSettings;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::SetBalancingRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetBalancingRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Operations>::set_balancing(&inner, request).await };
+                            let fut = async move {
+                                <T as Operations>::set_balancing(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6954,20 +8569,38 @@ pub mod operations_server {
                         let method = SetBalancingSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -7170,7 +8803,10 @@ pub struct PutQueueRequest {
     pub streams: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The settings to change, by their names in the manual.
     #[prost(map = "string, string", tag = "4")]
-    pub settings: ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub settings: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueueDefinition {
@@ -7180,7 +8816,10 @@ pub struct QueueDefinition {
     pub streams: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// All settings, by their names in the manual.
     #[prost(map = "string, string", tag = "3")]
-    pub settings: ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub settings: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     /// Absent: it has none, and its copies need no right.
     #[prost(string, optional, tag = "4")]
     pub owner: ::core::option::Option<::prost::alloc::string::String>,
@@ -7449,9 +9088,15 @@ impl SettleResult {
 }
 /// Generated client implementations.
 pub mod queues_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// The trailer `liftbridge-reason` names each refusal. After UNAVAILABLE, send the same request again.
     #[derive(Debug, Clone)]
     pub struct QueuesClient<T> {
@@ -7483,16 +9128,22 @@ pub mod queues_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> QueuesClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> QueuesClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             QueuesClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -7533,13 +9184,22 @@ pub mod queues_client {
         pub async fn work(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::WorkRequest>,
-        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::WorkResponse>>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::WorkResponse>>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/Work");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/Work",
+            );
             let mut req = request.into_streaming_request();
             req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "Work"));
             self.inner.streaming(req, path, codec).await
@@ -7552,9 +9212,15 @@ pub mod queues_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/Take");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/Take",
+            );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "Take"));
             self.inner.unary(req, path, codec).await
@@ -7567,71 +9233,118 @@ pub mod queues_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/Settle");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/Settle",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "Settle"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Queues", "Settle"));
             self.inner.unary(req, path, codec).await
         }
         /// Creates or changes a queue. It makes the queue's own streams that are missing.
         pub async fn put_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::PutQueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::QueueDefinition>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::QueueDefinition>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/PutQueue");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/PutQueue",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "PutQueue"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Queues", "PutQueue"));
             self.inner.unary(req, path, codec).await
         }
         /// Gives a queue another owner: the user with whose rights and quotas the servers copy its failed messages.
         pub async fn give_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::GiveQueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::QueueDefinition>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::QueueDefinition>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/GiveQueue");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/GiveQueue",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "GiveQueue"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Queues", "GiveQueue"));
             self.inner.unary(req, path, codec).await
         }
         /// Deletes a queue. Its streams stay.
         pub async fn remove_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::QueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::RemoveQueueResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveQueueResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/RemoveQueue");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/RemoveQueue",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "RemoveQueue"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Queues", "RemoveQueue"));
             self.inner.unary(req, path, codec).await
         }
         /// The queues that the caller may describe, by name.
         pub async fn list_queues(
             &mut self,
             request: impl tonic::IntoRequest<super::ListQueuesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListQueuesResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueuesResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/ListQueues");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/ListQueues",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "ListQueues"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Queues", "ListQueues"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn describe_queue(
@@ -7641,11 +9354,18 @@ pub mod queues_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/DescribeQueue");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/DescribeQueue",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "DescribeQueue"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Queues", "DescribeQueue"));
             self.inner.unary(req, path, codec).await
         }
         /// Makes all messages before a position done, and no others. The queue must have no members.
@@ -7656,69 +9376,114 @@ pub mod queues_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/SeekQueue");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/SeekQueue",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "SeekQueue"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Queues", "SeekQueue"));
             self.inner.unary(req, path, codec).await
         }
         /// Reads a part of the dead letters. Call it again with `next` until that is absent.
         pub async fn list_dead_letters(
             &mut self,
             request: impl tonic::IntoRequest<super::DeadLettersRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeadLettersResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::DeadLettersResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/ListDeadLetters");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/ListDeadLetters",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "ListDeadLetters"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Queues", "ListDeadLetters"));
             self.inner.unary(req, path, codec).await
         }
         /// The same, and gives the message of each letter to the queue again.
         pub async fn replay_dead_letters(
             &mut self,
             request: impl tonic::IntoRequest<super::DeadLettersRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeadLettersResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::DeadLettersResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/ReplayDeadLetters");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/ReplayDeadLetters",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "ReplayDeadLetters"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Queues", "ReplayDeadLetters"));
             self.inner.unary(req, path, codec).await
         }
         /// The same, and marks each letter as handled without a replay. The letter stays in its stream.
         pub async fn discard_dead_letters(
             &mut self,
             request: impl tonic::IntoRequest<super::DeadLettersRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeadLettersResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::DeadLettersResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Queues/DiscardDeadLetters");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/DiscardDeadLetters",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "DiscardDeadLetters"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Queues", "DiscardDeadLetters"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod queues_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with QueuesServer.
     #[async_trait]
     pub trait Queues: std::marker::Send + std::marker::Sync + 'static {
         /// Server streaming response type for the Work method.
-        type WorkStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::WorkResponse, tonic::Status>>
+        type WorkStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::WorkResponse, tonic::Status>,
+            >
             + std::marker::Send
             + 'static;
         /// Makes the caller a member in the partitions that this server leads, now or later. When the call breaks, each
@@ -7752,12 +9517,18 @@ pub mod queues_server {
         async fn remove_queue(
             &self,
             request: tonic::Request<super::QueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::RemoveQueueResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveQueueResponse>,
+            tonic::Status,
+        >;
         /// The queues that the caller may describe, by name.
         async fn list_queues(
             &self,
             request: tonic::Request<super::ListQueuesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListQueuesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueuesResponse>,
+            tonic::Status,
+        >;
         async fn describe_queue(
             &self,
             request: tonic::Request<super::QueueRequest>,
@@ -7771,17 +9542,26 @@ pub mod queues_server {
         async fn list_dead_letters(
             &self,
             request: tonic::Request<super::DeadLettersRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeadLettersResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeadLettersResponse>,
+            tonic::Status,
+        >;
         /// The same, and gives the message of each letter to the queue again.
         async fn replay_dead_letters(
             &self,
             request: tonic::Request<super::DeadLettersRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeadLettersResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeadLettersResponse>,
+            tonic::Status,
+        >;
         /// The same, and marks each letter as handled without a replay. The letter stays in its stream.
         async fn discard_dead_letters(
             &self,
             request: tonic::Request<super::DeadLettersRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeadLettersResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeadLettersResponse>,
+            tonic::Status,
+        >;
     }
     /// The trailer `liftbridge-reason` names each refusal. After UNAVAILABLE, send the same request again.
     #[derive(Debug)]
@@ -7805,7 +9585,10 @@ pub mod queues_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -7849,7 +9632,10 @@ pub mod queues_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -7857,16 +9643,22 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/Work" => {
                     #[allow(non_camel_case_types)]
                     struct WorkSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::StreamingService<super::WorkRequest> for WorkSvc<T> {
+                    impl<T: Queues> tonic::server::StreamingService<super::WorkRequest>
+                    for WorkSvc<T> {
                         type Response = super::WorkResponse;
                         type ResponseStream = T::WorkStream;
-                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<tonic::Streaming<super::WorkRequest>>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Queues>::work(&inner, request).await };
+                            let fut = async move {
+                                <T as Queues>::work(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -7879,8 +9671,14 @@ pub mod queues_server {
                         let method = WorkSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
@@ -7889,12 +9687,21 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/Take" => {
                     #[allow(non_camel_case_types)]
                     struct TakeSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::TakeRequest> for TakeSvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::TakeRequest>
+                    for TakeSvc<T> {
                         type Response = super::TakeResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::TakeRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TakeRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Queues>::take(&inner, request).await };
+                            let fut = async move {
+                                <T as Queues>::take(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -7907,8 +9714,14 @@ pub mod queues_server {
                         let method = TakeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -7917,12 +9730,21 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/Settle" => {
                     #[allow(non_camel_case_types)]
                     struct SettleSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::SettleRequest> for SettleSvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::SettleRequest>
+                    for SettleSvc<T> {
                         type Response = super::SettleResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::SettleRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SettleRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Queues>::settle(&inner, request).await };
+                            let fut = async move {
+                                <T as Queues>::settle(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -7935,8 +9757,14 @@ pub mod queues_server {
                         let method = SettleSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -7945,12 +9773,21 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/PutQueue" => {
                     #[allow(non_camel_case_types)]
                     struct PutQueueSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::PutQueueRequest> for PutQueueSvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::PutQueueRequest>
+                    for PutQueueSvc<T> {
                         type Response = super::QueueDefinition;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::PutQueueRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PutQueueRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Queues>::put_queue(&inner, request).await };
+                            let fut = async move {
+                                <T as Queues>::put_queue(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -7963,8 +9800,14 @@ pub mod queues_server {
                         let method = PutQueueSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -7973,12 +9816,21 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/GiveQueue" => {
                     #[allow(non_camel_case_types)]
                     struct GiveQueueSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::GiveQueueRequest> for GiveQueueSvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::GiveQueueRequest>
+                    for GiveQueueSvc<T> {
                         type Response = super::QueueDefinition;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::GiveQueueRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GiveQueueRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Queues>::give_queue(&inner, request).await };
+                            let fut = async move {
+                                <T as Queues>::give_queue(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -7991,8 +9843,14 @@ pub mod queues_server {
                         let method = GiveQueueSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -8001,12 +9859,21 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/RemoveQueue" => {
                     #[allow(non_camel_case_types)]
                     struct RemoveQueueSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::QueueRequest> for RemoveQueueSvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::QueueRequest>
+                    for RemoveQueueSvc<T> {
                         type Response = super::RemoveQueueResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::QueueRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Queues>::remove_queue(&inner, request).await };
+                            let fut = async move {
+                                <T as Queues>::remove_queue(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8019,8 +9886,14 @@ pub mod queues_server {
                         let method = RemoveQueueSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -8029,12 +9902,21 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/ListQueues" => {
                     #[allow(non_camel_case_types)]
                     struct ListQueuesSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::ListQueuesRequest> for ListQueuesSvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::ListQueuesRequest>
+                    for ListQueuesSvc<T> {
                         type Response = super::ListQueuesResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListQueuesRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListQueuesRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Queues>::list_queues(&inner, request).await };
+                            let fut = async move {
+                                <T as Queues>::list_queues(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8047,8 +9929,14 @@ pub mod queues_server {
                         let method = ListQueuesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -8057,12 +9945,21 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/DescribeQueue" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeQueueSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::QueueRequest> for DescribeQueueSvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::QueueRequest>
+                    for DescribeQueueSvc<T> {
                         type Response = super::DescribedQueue;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::QueueRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Queues>::describe_queue(&inner, request).await };
+                            let fut = async move {
+                                <T as Queues>::describe_queue(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8075,8 +9972,14 @@ pub mod queues_server {
                         let method = DescribeQueueSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -8085,12 +9988,21 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/SeekQueue" => {
                     #[allow(non_camel_case_types)]
                     struct SeekQueueSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::SeekQueueRequest> for SeekQueueSvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::SeekQueueRequest>
+                    for SeekQueueSvc<T> {
                         type Response = super::DescribedQueue;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::SeekQueueRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SeekQueueRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Queues>::seek_queue(&inner, request).await };
+                            let fut = async move {
+                                <T as Queues>::seek_queue(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8103,8 +10015,14 @@ pub mod queues_server {
                         let method = SeekQueueSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -8113,12 +10031,23 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/ListDeadLetters" => {
                     #[allow(non_camel_case_types)]
                     struct ListDeadLettersSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::DeadLettersRequest> for ListDeadLettersSvc<T> {
+                    impl<
+                        T: Queues,
+                    > tonic::server::UnaryService<super::DeadLettersRequest>
+                    for ListDeadLettersSvc<T> {
                         type Response = super::DeadLettersResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::DeadLettersRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeadLettersRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Queues>::list_dead_letters(&inner, request).await };
+                            let fut = async move {
+                                <T as Queues>::list_dead_letters(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8131,8 +10060,14 @@ pub mod queues_server {
                         let method = ListDeadLettersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -8141,12 +10076,23 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/ReplayDeadLetters" => {
                     #[allow(non_camel_case_types)]
                     struct ReplayDeadLettersSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::DeadLettersRequest> for ReplayDeadLettersSvc<T> {
+                    impl<
+                        T: Queues,
+                    > tonic::server::UnaryService<super::DeadLettersRequest>
+                    for ReplayDeadLettersSvc<T> {
                         type Response = super::DeadLettersResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::DeadLettersRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeadLettersRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Queues>::replay_dead_letters(&inner, request).await };
+                            let fut = async move {
+                                <T as Queues>::replay_dead_letters(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8159,8 +10105,14 @@ pub mod queues_server {
                         let method = ReplayDeadLettersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -8169,12 +10121,23 @@ pub mod queues_server {
                 "/liftbridge.v1.Queues/DiscardDeadLetters" => {
                     #[allow(non_camel_case_types)]
                     struct DiscardDeadLettersSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::DeadLettersRequest> for DiscardDeadLettersSvc<T> {
+                    impl<
+                        T: Queues,
+                    > tonic::server::UnaryService<super::DeadLettersRequest>
+                    for DiscardDeadLettersSvc<T> {
                         type Response = super::DeadLettersResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::DeadLettersRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeadLettersRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Queues>::discard_dead_letters(&inner, request).await };
+                            let fut = async move {
+                                <T as Queues>::discard_dead_letters(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8187,20 +10150,38 @@ pub mod queues_server {
                         let method = DiscardDeadLettersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -8418,9 +10399,15 @@ impl TransactionState {
 }
 /// Generated client implementations.
 pub mod transactions_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Any server answers. There is no call to begin: a transaction begins with its first message or position. The trailer
     /// `liftbridge-reason` names each refusal. After UNAVAILABLE, send the same request again.
     #[derive(Debug, Clone)]
@@ -8453,16 +10440,22 @@ pub mod transactions_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> TransactionsClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> TransactionsClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             TransactionsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -8501,82 +10494,149 @@ pub mod transactions_client {
         pub async fn open_transactional(
             &mut self,
             request: impl tonic::IntoRequest<super::OpenTransactionalRequest>,
-        ) -> std::result::Result<tonic::Response<super::TransactionalProducer>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionalProducer>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Transactions/OpenTransactional");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Transactions/OpenTransactional",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Transactions", "OpenTransactional"));
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("liftbridge.v1.Transactions", "OpenTransactional"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Commits or aborts, after all acks have come. A repeated request gets the same answer.
         pub async fn end_transaction(
             &mut self,
             request: impl tonic::IntoRequest<super::EndTransactionRequest>,
-        ) -> std::result::Result<tonic::Response<super::EndTransactionResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::EndTransactionResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Transactions/EndTransaction");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Transactions/EndTransaction",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Transactions", "EndTransaction"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Transactions", "EndTransaction"));
             self.inner.unary(req, path, codec).await
         }
         /// The caller's own names, or all with the right `ClusterStatus`.
         pub async fn list_transactions(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTransactionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListTransactionsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListTransactionsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Transactions/ListTransactions");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Transactions/ListTransactions",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Transactions", "ListTransactions"));
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("liftbridge.v1.Transactions", "ListTransactions"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Aborts the open transaction of a name. Another user's name needs the right `MaintainCluster`.
         pub async fn abort_transaction(
             &mut self,
             request: impl tonic::IntoRequest<super::TransactionalNameRequest>,
-        ) -> std::result::Result<tonic::Response<super::TransactionalNameResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionalNameResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Transactions/AbortTransaction");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Transactions/AbortTransaction",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Transactions", "AbortTransaction"));
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("liftbridge.v1.Transactions", "AbortTransaction"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Forgets a name whose transactions are complete. The right is the same.
         pub async fn delete_transactional_name(
             &mut self,
             request: impl tonic::IntoRequest<super::TransactionalNameRequest>,
-        ) -> std::result::Result<tonic::Response<super::TransactionalNameResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionalNameResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Transactions/DeleteTransactionalName");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Transactions/DeleteTransactionalName",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Transactions", "DeleteTransactionalName"));
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "liftbridge.v1.Transactions",
+                        "DeleteTransactionalName",
+                    ),
+                );
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod transactions_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with TransactionsServer.
     #[async_trait]
@@ -8585,27 +10645,42 @@ pub mod transactions_server {
         async fn open_transactional(
             &self,
             request: tonic::Request<super::OpenTransactionalRequest>,
-        ) -> std::result::Result<tonic::Response<super::TransactionalProducer>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionalProducer>,
+            tonic::Status,
+        >;
         /// Commits or aborts, after all acks have come. A repeated request gets the same answer.
         async fn end_transaction(
             &self,
             request: tonic::Request<super::EndTransactionRequest>,
-        ) -> std::result::Result<tonic::Response<super::EndTransactionResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::EndTransactionResponse>,
+            tonic::Status,
+        >;
         /// The caller's own names, or all with the right `ClusterStatus`.
         async fn list_transactions(
             &self,
             request: tonic::Request<super::ListTransactionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListTransactionsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListTransactionsResponse>,
+            tonic::Status,
+        >;
         /// Aborts the open transaction of a name. Another user's name needs the right `MaintainCluster`.
         async fn abort_transaction(
             &self,
             request: tonic::Request<super::TransactionalNameRequest>,
-        ) -> std::result::Result<tonic::Response<super::TransactionalNameResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionalNameResponse>,
+            tonic::Status,
+        >;
         /// Forgets a name whose transactions are complete. The right is the same.
         async fn delete_transactional_name(
             &self,
             request: tonic::Request<super::TransactionalNameRequest>,
-        ) -> std::result::Result<tonic::Response<super::TransactionalNameResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionalNameResponse>,
+            tonic::Status,
+        >;
     }
     /// Any server answers. There is no call to begin: a transaction begins with its first message or position. The trailer
     /// `liftbridge-reason` names each refusal. After UNAVAILABLE, send the same request again.
@@ -8630,7 +10705,10 @@ pub mod transactions_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -8674,7 +10752,10 @@ pub mod transactions_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -8682,12 +10763,24 @@ pub mod transactions_server {
                 "/liftbridge.v1.Transactions/OpenTransactional" => {
                     #[allow(non_camel_case_types)]
                     struct OpenTransactionalSvc<T: Transactions>(pub Arc<T>);
-                    impl<T: Transactions> tonic::server::UnaryService<super::OpenTransactionalRequest> for OpenTransactionalSvc<T> {
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::OpenTransactionalRequest>
+                    for OpenTransactionalSvc<T> {
                         type Response = super::TransactionalProducer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::OpenTransactionalRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::OpenTransactionalRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Transactions>::open_transactional(&inner, request).await };
+                            let fut = async move {
+                                <T as Transactions>::open_transactional(&inner, request)
+                                    .await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8700,8 +10793,14 @@ pub mod transactions_server {
                         let method = OpenTransactionalSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -8710,12 +10809,23 @@ pub mod transactions_server {
                 "/liftbridge.v1.Transactions/EndTransaction" => {
                     #[allow(non_camel_case_types)]
                     struct EndTransactionSvc<T: Transactions>(pub Arc<T>);
-                    impl<T: Transactions> tonic::server::UnaryService<super::EndTransactionRequest> for EndTransactionSvc<T> {
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::EndTransactionRequest>
+                    for EndTransactionSvc<T> {
                         type Response = super::EndTransactionResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::EndTransactionRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::EndTransactionRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Transactions>::end_transaction(&inner, request).await };
+                            let fut = async move {
+                                <T as Transactions>::end_transaction(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8728,8 +10838,14 @@ pub mod transactions_server {
                         let method = EndTransactionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -8738,12 +10854,24 @@ pub mod transactions_server {
                 "/liftbridge.v1.Transactions/ListTransactions" => {
                     #[allow(non_camel_case_types)]
                     struct ListTransactionsSvc<T: Transactions>(pub Arc<T>);
-                    impl<T: Transactions> tonic::server::UnaryService<super::ListTransactionsRequest> for ListTransactionsSvc<T> {
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::ListTransactionsRequest>
+                    for ListTransactionsSvc<T> {
                         type Response = super::ListTransactionsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListTransactionsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListTransactionsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Transactions>::list_transactions(&inner, request).await };
+                            let fut = async move {
+                                <T as Transactions>::list_transactions(&inner, request)
+                                    .await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8756,8 +10884,14 @@ pub mod transactions_server {
                         let method = ListTransactionsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -8766,12 +10900,24 @@ pub mod transactions_server {
                 "/liftbridge.v1.Transactions/AbortTransaction" => {
                     #[allow(non_camel_case_types)]
                     struct AbortTransactionSvc<T: Transactions>(pub Arc<T>);
-                    impl<T: Transactions> tonic::server::UnaryService<super::TransactionalNameRequest> for AbortTransactionSvc<T> {
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::TransactionalNameRequest>
+                    for AbortTransactionSvc<T> {
                         type Response = super::TransactionalNameResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::TransactionalNameRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TransactionalNameRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Transactions>::abort_transaction(&inner, request).await };
+                            let fut = async move {
+                                <T as Transactions>::abort_transaction(&inner, request)
+                                    .await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8784,8 +10930,14 @@ pub mod transactions_server {
                         let method = AbortTransactionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -8794,13 +10946,27 @@ pub mod transactions_server {
                 "/liftbridge.v1.Transactions/DeleteTransactionalName" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteTransactionalNameSvc<T: Transactions>(pub Arc<T>);
-                    impl<T: Transactions> tonic::server::UnaryService<super::TransactionalNameRequest> for DeleteTransactionalNameSvc<T> {
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::TransactionalNameRequest>
+                    for DeleteTransactionalNameSvc<T> {
                         type Response = super::TransactionalNameResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::TransactionalNameRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TransactionalNameRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Transactions>::delete_transactional_name(&inner, request).await };
+                            let fut = async move {
+                                <T as Transactions>::delete_transactional_name(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8813,20 +10979,38 @@ pub mod transactions_server {
                         let method = DeleteTransactionalNameSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -8912,7 +11096,10 @@ pub struct ReplicationMessage {
     /// The leader epoch in which the message was sent.
     #[prost(uint64, tag = "3")]
     pub leader_epoch: u64,
-    #[prost(oneof = "replication_message::Body", tags = "4, 5, 6, 7, 8, 9, 10, 11, 14, 15")]
+    #[prost(
+        oneof = "replication_message::Body",
+        tags = "4, 5, 6, 7, 8, 9, 10, 11, 14, 15"
+    )]
     pub body: ::core::option::Option<replication_message::Body>,
 }
 /// Nested message and enum types in `ReplicationMessage`.
@@ -9121,7 +11308,10 @@ pub struct JoinAccepted {
     pub cluster_id: ::prost::alloc::string::String,
     /// The addresses of the other reachable members, by id.
     #[prost(map = "string, string", tag = "3")]
-    pub peers: ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub peers: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Empty {}
@@ -9336,7 +11526,10 @@ pub struct CursorRefusal {
     /// The partition of the cursors stream that keeps the cursor. 0 where the reason does not name it.
     #[prost(uint32, tag = "1")]
     pub partition: u32,
-    #[prost(oneof = "cursor_refusal::Reason", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17")]
+    #[prost(
+        oneof = "cursor_refusal::Reason",
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17"
+    )]
     pub reason: ::core::option::Option<cursor_refusal::Reason>,
 }
 /// Nested message and enum types in `CursorRefusal`.
@@ -9794,7 +11987,17 @@ pub struct KafkaOffsetChangesAnswer {
 }
 /// Nested message and enum types in `KafkaOffsetChangesAnswer`.
 pub mod kafka_offset_changes_answer {
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
     #[repr(i32)]
     pub enum Outcome {
         /// The called server does not coordinate the groups, or not yet. The caller asks again.
@@ -9923,7 +12126,17 @@ pub struct ForwardedEndTransaction {
 /// Nested message and enum types in `ForwardedEndTransaction`.
 pub mod forwarded_end_transaction {
     /// The protocol of the producer.
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
     #[repr(i32)]
     pub enum Dialect {
         Native = 0,
@@ -10338,9 +12551,15 @@ impl QueueStoreAction {
 }
 /// Generated client implementations.
 pub mod peer_greeting_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Identifies both servers and checks that they belong to the cluster. Runs once for each connection.
     #[derive(Debug, Clone)]
     pub struct PeerGreetingClient<T> {
@@ -10372,16 +12591,22 @@ pub mod peer_greeting_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> PeerGreetingClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> PeerGreetingClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             PeerGreetingClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -10420,15 +12645,25 @@ pub mod peer_greeting_client {
         pub async fn hello(
             &mut self,
             request: impl tonic::IntoRequest<super::PeerHello>,
-        ) -> std::result::Result<tonic::Response<super::PeerHelloAnswer>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::PeerHelloAnswer>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.PeerGreeting/Hello");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.PeerGreeting/Hello",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.PeerGreeting", "Hello"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.PeerGreeting", "Hello"));
             self.inner.unary(req, path, codec).await
         }
         /// The caller proves that it knows the cluster's secret. Only then does the called server send its proof, so an
@@ -10436,22 +12671,38 @@ pub mod peer_greeting_client {
         pub async fn prove(
             &mut self,
             request: impl tonic::IntoRequest<super::PeerProof>,
-        ) -> std::result::Result<tonic::Response<super::PeerProofAnswer>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::PeerProofAnswer>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.PeerGreeting/Prove");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.PeerGreeting/Prove",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.PeerGreeting", "Prove"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.PeerGreeting", "Prove"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod peer_greeting_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PeerGreetingServer.
     #[async_trait]
@@ -10490,7 +12741,10 @@ pub mod peer_greeting_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -10534,7 +12788,10 @@ pub mod peer_greeting_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -10542,12 +12799,21 @@ pub mod peer_greeting_server {
                 "/liftbridge.v1.PeerGreeting/Hello" => {
                     #[allow(non_camel_case_types)]
                     struct HelloSvc<T: PeerGreeting>(pub Arc<T>);
-                    impl<T: PeerGreeting> tonic::server::UnaryService<super::PeerHello> for HelloSvc<T> {
+                    impl<T: PeerGreeting> tonic::server::UnaryService<super::PeerHello>
+                    for HelloSvc<T> {
                         type Response = super::PeerHelloAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::PeerHello>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PeerHello>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerGreeting>::hello(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerGreeting>::hello(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10560,8 +12826,14 @@ pub mod peer_greeting_server {
                         let method = HelloSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -10570,12 +12842,21 @@ pub mod peer_greeting_server {
                 "/liftbridge.v1.PeerGreeting/Prove" => {
                     #[allow(non_camel_case_types)]
                     struct ProveSvc<T: PeerGreeting>(pub Arc<T>);
-                    impl<T: PeerGreeting> tonic::server::UnaryService<super::PeerProof> for ProveSvc<T> {
+                    impl<T: PeerGreeting> tonic::server::UnaryService<super::PeerProof>
+                    for ProveSvc<T> {
                         type Response = super::PeerProofAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::PeerProof>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PeerProof>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerGreeting>::prove(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerGreeting>::prove(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10588,20 +12869,38 @@ pub mod peer_greeting_server {
                         let method = ProveSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -10625,9 +12924,15 @@ pub mod peer_greeting_server {
 }
 /// Generated client implementations.
 pub mod peer_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     #[derive(Debug, Clone)]
     pub struct PeerClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -10658,16 +12963,22 @@ pub mod peer_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> PeerClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> PeerClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             PeerClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -10707,11 +13018,18 @@ pub mod peer_client {
         pub async fn link(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::LinkMessage>,
-        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::LinkEnd>>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::LinkEnd>>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/Link");
             let mut req = request.into_streaming_request();
@@ -10726,7 +13044,11 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/Join");
             let mut req = request.into_request();
@@ -10737,15 +13059,25 @@ pub mod peer_client {
         pub async fn heartbeat(
             &mut self,
             request: impl tonic::IntoRequest<super::HeartbeatRequest>,
-        ) -> std::result::Result<tonic::Response<super::HeartbeatAnswer>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::HeartbeatAnswer>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/Heartbeat");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/Heartbeat",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "Heartbeat"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "Heartbeat"));
             self.inner.unary(req, path, codec).await
         }
         /// A change of the metadata on behalf of another server. Answered by the controller only.
@@ -10756,11 +13088,18 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/Propose");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/Propose",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "Propose"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "Propose"));
             self.inner.unary(req, path, codec).await
         }
         /// Where a partition's log ends, and which offsets a consumer group was given. Answered by its leader only.
@@ -10771,9 +13110,15 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/LogEnd");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/LogEnd",
+            );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "LogEnd"));
             self.inner.unary(req, path, codec).await
@@ -10783,15 +13128,25 @@ pub mod peer_client {
         pub async fn correct_position(
             &mut self,
             request: impl tonic::IntoRequest<super::CorrectPositionRequest>,
-        ) -> std::result::Result<tonic::Response<super::CorrectPositionAnswer>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::CorrectPositionAnswer>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/CorrectPosition");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/CorrectPosition",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "CorrectPosition"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "CorrectPosition"));
             self.inner.unary(req, path, codec).await
         }
         /// A client of the caller sets a cursor. Answered by the leader of the cursor's partition only, which never passes it
@@ -10799,30 +13154,50 @@ pub mod peer_client {
         pub async fn set_cursor(
             &mut self,
             request: impl tonic::IntoRequest<super::ForwardedSetCursor>,
-        ) -> std::result::Result<tonic::Response<super::SetCursorAnswer>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::SetCursorAnswer>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/SetCursor");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/SetCursor",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "SetCursor"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "SetCursor"));
             self.inner.unary(req, path, codec).await
         }
         /// A client of the caller looks a cursor up. Answered as above.
         pub async fn fetch_cursor(
             &mut self,
             request: impl tonic::IntoRequest<super::ForwardedFetchCursor>,
-        ) -> std::result::Result<tonic::Response<super::FetchCursorAnswer>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::FetchCursorAnswer>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/FetchCursor");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/FetchCursor",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchCursor"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchCursor"));
             self.inner.unary(req, path, codec).await
         }
         /// A client of the caller reads a partition once. Answered by its leader only.
@@ -10833,7 +13208,11 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/Fetch");
             let mut req = request.into_request();
@@ -10848,11 +13227,18 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/TellUnread");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/TellUnread",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "TellUnread"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "TellUnread"));
             self.inner.unary(req, path, codec).await
         }
         /// What the called server decides access by. It answers when it has the version, or after 5 seconds.
@@ -10863,11 +13249,18 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/FetchAccessStanding");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/FetchAccessStanding",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchAccessStanding"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchAccessStanding"));
             self.inner.unary(req, path, codec).await
         }
         /// What only the called server knows about itself.
@@ -10878,9 +13271,15 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/Report");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/Report",
+            );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "Report"));
             self.inner.unary(req, path, codec).await
@@ -10889,45 +13288,75 @@ pub mod peer_client {
         pub async fn fetch_committed(
             &mut self,
             request: impl tonic::IntoRequest<super::CommittedRequest>,
-        ) -> std::result::Result<tonic::Response<super::CommittedAnswer>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::CommittedAnswer>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/FetchCommitted");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/FetchCommitted",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchCommitted"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchCommitted"));
             self.inner.unary(req, path, codec).await
         }
         /// The streams in which the called server keeps positions of consumer groups.
         pub async fn fetch_group_streams(
             &mut self,
             request: impl tonic::IntoRequest<super::GroupStreamsRequest>,
-        ) -> std::result::Result<tonic::Response<super::GroupStreamsAnswer>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::GroupStreamsAnswer>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/FetchGroupStreams");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/FetchGroupStreams",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchGroupStreams"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchGroupStreams"));
             self.inner.unary(req, path, codec).await
         }
         /// Changes offsets of Kafka's groups. Answered by their coordinator only, once the offsets are committed.
         pub async fn change_kafka_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::KafkaOffsetChanges>,
-        ) -> std::result::Result<tonic::Response<super::KafkaOffsetChangesAnswer>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::KafkaOffsetChangesAnswer>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/ChangeKafkaOffsets");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/ChangeKafkaOffsets",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "ChangeKafkaOffsets"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "ChangeKafkaOffsets"));
             self.inner.unary(req, path, codec).await
         }
         /// Requests about transactions, from feature level 11. The coordinator of the name answers these six.
@@ -10938,82 +13367,141 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/OpenName");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/OpenName",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "OpenName"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "OpenName"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn join_transaction(
             &mut self,
             request: impl tonic::IntoRequest<super::JoinTransactionRequest>,
-        ) -> std::result::Result<tonic::Response<super::JoinTransactionAnswer>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::JoinTransactionAnswer>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/JoinTransaction");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/JoinTransaction",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "JoinTransaction"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "JoinTransaction"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn end_transaction(
             &mut self,
             request: impl tonic::IntoRequest<super::ForwardedEndTransaction>,
-        ) -> std::result::Result<tonic::Response<super::EndTransactionAnswer>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::EndTransactionAnswer>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/EndTransaction");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/EndTransaction",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "EndTransaction"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "EndTransaction"));
             self.inner.unary(req, path, codec).await
         }
         /// What becomes of a transaction that is open in a partition of the caller.
         pub async fn fetch_transaction_standing(
             &mut self,
             request: impl tonic::IntoRequest<super::TransactionStandingRequest>,
-        ) -> std::result::Result<tonic::Response<super::TransactionStandingAnswer>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionStandingAnswer>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/FetchTransactionStanding");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/FetchTransactionStanding",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchTransactionStanding"));
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("liftbridge.v1.Peer", "FetchTransactionStanding"),
+                );
             self.inner.unary(req, path, codec).await
         }
         pub async fn list_names(
             &mut self,
             request: impl tonic::IntoRequest<super::ListNamesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListNamesAnswer>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListNamesAnswer>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/ListNames");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/ListNames",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "ListNames"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "ListNames"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn change_name(
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeNameRequest>,
-        ) -> std::result::Result<tonic::Response<super::ChangeNameAnswer>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeNameAnswer>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/ChangeName");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/ChangeName",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "ChangeName"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "ChangeName"));
             self.inner.unary(req, path, codec).await
         }
         /// A coordinator asks whether partitions that are led here have committed all messages of a transaction.
@@ -11024,26 +13512,43 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/Prepare");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/Prepare",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "Prepare"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "Prepare"));
             self.inner.unary(req, path, codec).await
         }
         /// A coordinator ends a transaction in partitions that are led here.
         pub async fn write_markers(
             &mut self,
             request: impl tonic::IntoRequest<super::WriteMarkersRequest>,
-        ) -> std::result::Result<tonic::Response<super::WriteMarkersAnswer>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::WriteMarkersAnswer>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/WriteMarkers");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/WriteMarkers",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "WriteMarkers"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "WriteMarkers"));
             self.inner.unary(req, path, codec).await
         }
         /// Loads, writes or describes the states of a queue, in a partition of `__queues` that is led here.
@@ -11054,11 +13559,18 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/AskQueueStore");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/AskQueueStore",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "AskQueueStore"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "AskQueueStore"));
             self.inner.unary(req, path, codec).await
         }
         /// The next four are about a queue in the partitions that are led here.
@@ -11069,11 +13581,18 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/TakeFromQueue");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/TakeFromQueue",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "TakeFromQueue"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "TakeFromQueue"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn settle_in_queue(
@@ -11083,11 +13602,18 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/SettleInQueue");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/SettleInQueue",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "SettleInQueue"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "SettleInQueue"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn fetch_queue_progress(
@@ -11097,11 +13623,18 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/FetchQueueProgress");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/FetchQueueProgress",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchQueueProgress"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchQueueProgress"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn change_queue_partition(
@@ -11111,11 +13644,18 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/ChangeQueuePartition");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/ChangeQueuePartition",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "ChangeQueuePartition"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "ChangeQueuePartition"));
             self.inner.unary(req, path, codec).await
         }
         /// From feature level 15 on.
@@ -11126,11 +13666,18 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/AskLinks");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/AskLinks",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "AskLinks"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "AskLinks"));
             self.inner.unary(req, path, codec).await
         }
         /// Messages on behalf of the clients of another server, for partitions led here. Answered in the order in which
@@ -11138,29 +13685,46 @@ pub mod peer_client {
         pub async fn publish(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ForwardedPublish>,
-        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::ForwardedOutcome>>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ForwardedOutcome>>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/Publish");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/Publish",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "Publish"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "Publish"));
             self.inner.streaming(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod peer_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServer.
     #[async_trait]
     pub trait Peer: std::marker::Send + std::marker::Sync + 'static {
         /// Server streaming response type for the Link method.
-        type LinkStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::LinkEnd, tonic::Status>>
+        type LinkStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::LinkEnd, tonic::Status>,
+            >
             + std::marker::Send
             + 'static;
         /// Carries one-way messages. Each server sends on the links that it opened. The response stream only signals the end
@@ -11194,7 +13758,10 @@ pub mod peer_server {
         async fn correct_position(
             &self,
             request: tonic::Request<super::CorrectPositionRequest>,
-        ) -> std::result::Result<tonic::Response<super::CorrectPositionAnswer>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CorrectPositionAnswer>,
+            tonic::Status,
+        >;
         /// A client of the caller sets a cursor. Answered by the leader of the cursor's partition only, which never passes it
         /// on.
         async fn set_cursor(
@@ -11205,7 +13772,10 @@ pub mod peer_server {
         async fn fetch_cursor(
             &self,
             request: tonic::Request<super::ForwardedFetchCursor>,
-        ) -> std::result::Result<tonic::Response<super::FetchCursorAnswer>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::FetchCursorAnswer>,
+            tonic::Status,
+        >;
         /// A client of the caller reads a partition once. Answered by its leader only.
         async fn fetch(
             &self,
@@ -11235,12 +13805,18 @@ pub mod peer_server {
         async fn fetch_group_streams(
             &self,
             request: tonic::Request<super::GroupStreamsRequest>,
-        ) -> std::result::Result<tonic::Response<super::GroupStreamsAnswer>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GroupStreamsAnswer>,
+            tonic::Status,
+        >;
         /// Changes offsets of Kafka's groups. Answered by their coordinator only, once the offsets are committed.
         async fn change_kafka_offsets(
             &self,
             request: tonic::Request<super::KafkaOffsetChanges>,
-        ) -> std::result::Result<tonic::Response<super::KafkaOffsetChangesAnswer>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::KafkaOffsetChangesAnswer>,
+            tonic::Status,
+        >;
         /// Requests about transactions, from feature level 11. The coordinator of the name answers these six.
         async fn open_name(
             &self,
@@ -11249,16 +13825,25 @@ pub mod peer_server {
         async fn join_transaction(
             &self,
             request: tonic::Request<super::JoinTransactionRequest>,
-        ) -> std::result::Result<tonic::Response<super::JoinTransactionAnswer>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::JoinTransactionAnswer>,
+            tonic::Status,
+        >;
         async fn end_transaction(
             &self,
             request: tonic::Request<super::ForwardedEndTransaction>,
-        ) -> std::result::Result<tonic::Response<super::EndTransactionAnswer>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::EndTransactionAnswer>,
+            tonic::Status,
+        >;
         /// What becomes of a transaction that is open in a partition of the caller.
         async fn fetch_transaction_standing(
             &self,
             request: tonic::Request<super::TransactionStandingRequest>,
-        ) -> std::result::Result<tonic::Response<super::TransactionStandingAnswer>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionStandingAnswer>,
+            tonic::Status,
+        >;
         async fn list_names(
             &self,
             request: tonic::Request<super::ListNamesRequest>,
@@ -11266,7 +13851,10 @@ pub mod peer_server {
         async fn change_name(
             &self,
             request: tonic::Request<super::ChangeNameRequest>,
-        ) -> std::result::Result<tonic::Response<super::ChangeNameAnswer>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeNameAnswer>,
+            tonic::Status,
+        >;
         /// A coordinator asks whether partitions that are led here have committed all messages of a transaction.
         async fn prepare(
             &self,
@@ -11276,7 +13864,10 @@ pub mod peer_server {
         async fn write_markers(
             &self,
             request: tonic::Request<super::WriteMarkersRequest>,
-        ) -> std::result::Result<tonic::Response<super::WriteMarkersAnswer>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::WriteMarkersAnswer>,
+            tonic::Status,
+        >;
         /// Loads, writes or describes the states of a queue, in a partition of `__queues` that is led here.
         async fn ask_queue_store(
             &self,
@@ -11305,7 +13896,9 @@ pub mod peer_server {
             request: tonic::Request<super::LinkWords>,
         ) -> std::result::Result<tonic::Response<super::LinkWords>, tonic::Status>;
         /// Server streaming response type for the Publish method.
-        type PublishStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::ForwardedOutcome, tonic::Status>>
+        type PublishStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ForwardedOutcome, tonic::Status>,
+            >
             + std::marker::Send
             + 'static;
         /// Messages on behalf of the clients of another server, for partitions led here. Answered in the order in which
@@ -11336,7 +13929,10 @@ pub mod peer_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -11380,7 +13976,10 @@ pub mod peer_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -11388,16 +13987,22 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/Link" => {
                     #[allow(non_camel_case_types)]
                     struct LinkSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::StreamingService<super::LinkMessage> for LinkSvc<T> {
+                    impl<T: Peer> tonic::server::StreamingService<super::LinkMessage>
+                    for LinkSvc<T> {
                         type Response = super::LinkEnd;
                         type ResponseStream = T::LinkStream;
-                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<tonic::Streaming<super::LinkMessage>>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::link(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::link(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11410,8 +14015,14 @@ pub mod peer_server {
                         let method = LinkSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
@@ -11420,12 +14031,21 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/Join" => {
                     #[allow(non_camel_case_types)]
                     struct JoinSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::JoinRequest> for JoinSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::JoinRequest>
+                    for JoinSvc<T> {
                         type Response = super::JoinAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::JoinRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::JoinRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::join(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::join(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11438,8 +14058,14 @@ pub mod peer_server {
                         let method = JoinSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11448,12 +14074,21 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/Heartbeat" => {
                     #[allow(non_camel_case_types)]
                     struct HeartbeatSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::HeartbeatRequest> for HeartbeatSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::HeartbeatRequest>
+                    for HeartbeatSvc<T> {
                         type Response = super::HeartbeatAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::HeartbeatRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::HeartbeatRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::heartbeat(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::heartbeat(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11466,8 +14101,14 @@ pub mod peer_server {
                         let method = HeartbeatSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11476,12 +14117,21 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/Propose" => {
                     #[allow(non_camel_case_types)]
                     struct ProposeSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ProposeRequest> for ProposeSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::ProposeRequest>
+                    for ProposeSvc<T> {
                         type Response = super::ProposeAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ProposeRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ProposeRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::propose(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::propose(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11494,8 +14144,14 @@ pub mod peer_server {
                         let method = ProposeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11504,12 +14160,21 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/LogEnd" => {
                     #[allow(non_camel_case_types)]
                     struct LogEndSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::LogEndRequest> for LogEndSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::LogEndRequest>
+                    for LogEndSvc<T> {
                         type Response = super::LogEndAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::LogEndRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LogEndRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::log_end(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::log_end(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11522,8 +14187,14 @@ pub mod peer_server {
                         let method = LogEndSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11532,12 +14203,23 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/CorrectPosition" => {
                     #[allow(non_camel_case_types)]
                     struct CorrectPositionSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::CorrectPositionRequest> for CorrectPositionSvc<T> {
+                    impl<
+                        T: Peer,
+                    > tonic::server::UnaryService<super::CorrectPositionRequest>
+                    for CorrectPositionSvc<T> {
                         type Response = super::CorrectPositionAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::CorrectPositionRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CorrectPositionRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::correct_position(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::correct_position(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11550,8 +14232,14 @@ pub mod peer_server {
                         let method = CorrectPositionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11560,12 +14248,21 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/SetCursor" => {
                     #[allow(non_camel_case_types)]
                     struct SetCursorSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ForwardedSetCursor> for SetCursorSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::ForwardedSetCursor>
+                    for SetCursorSvc<T> {
                         type Response = super::SetCursorAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ForwardedSetCursor>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ForwardedSetCursor>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::set_cursor(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::set_cursor(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11578,8 +14275,14 @@ pub mod peer_server {
                         let method = SetCursorSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11588,12 +14291,23 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/FetchCursor" => {
                     #[allow(non_camel_case_types)]
                     struct FetchCursorSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ForwardedFetchCursor> for FetchCursorSvc<T> {
+                    impl<
+                        T: Peer,
+                    > tonic::server::UnaryService<super::ForwardedFetchCursor>
+                    for FetchCursorSvc<T> {
                         type Response = super::FetchCursorAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ForwardedFetchCursor>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ForwardedFetchCursor>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::fetch_cursor(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::fetch_cursor(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11606,8 +14320,14 @@ pub mod peer_server {
                         let method = FetchCursorSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11616,12 +14336,21 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/Fetch" => {
                     #[allow(non_camel_case_types)]
                     struct FetchSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::FetchRequest> for FetchSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::FetchRequest>
+                    for FetchSvc<T> {
                         type Response = super::FetchAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::FetchRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::fetch(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::fetch(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11634,8 +14363,14 @@ pub mod peer_server {
                         let method = FetchSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11644,12 +14379,21 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/TellUnread" => {
                     #[allow(non_camel_case_types)]
                     struct TellUnreadSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::UnreadPartitions> for TellUnreadSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::UnreadPartitions>
+                    for TellUnreadSvc<T> {
                         type Response = super::UnreadAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::UnreadPartitions>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnreadPartitions>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::tell_unread(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::tell_unread(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11662,8 +14406,14 @@ pub mod peer_server {
                         let method = TellUnreadSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11672,12 +14422,23 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/FetchAccessStanding" => {
                     #[allow(non_camel_case_types)]
                     struct FetchAccessStandingSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::AccessStandingRequest> for FetchAccessStandingSvc<T> {
+                    impl<
+                        T: Peer,
+                    > tonic::server::UnaryService<super::AccessStandingRequest>
+                    for FetchAccessStandingSvc<T> {
                         type Response = super::AccessStanding;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::AccessStandingRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AccessStandingRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::fetch_access_standing(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::fetch_access_standing(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11690,8 +14451,14 @@ pub mod peer_server {
                         let method = FetchAccessStandingSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11700,12 +14467,21 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/Report" => {
                     #[allow(non_camel_case_types)]
                     struct ReportSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ReportRequest> for ReportSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::ReportRequest>
+                    for ReportSvc<T> {
                         type Response = super::ServerReport;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ReportRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::report(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::report(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11718,8 +14494,14 @@ pub mod peer_server {
                         let method = ReportSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11728,12 +14510,21 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/FetchCommitted" => {
                     #[allow(non_camel_case_types)]
                     struct FetchCommittedSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::CommittedRequest> for FetchCommittedSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::CommittedRequest>
+                    for FetchCommittedSvc<T> {
                         type Response = super::CommittedAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::CommittedRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CommittedRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::fetch_committed(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::fetch_committed(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11746,8 +14537,14 @@ pub mod peer_server {
                         let method = FetchCommittedSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11756,12 +14553,21 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/FetchGroupStreams" => {
                     #[allow(non_camel_case_types)]
                     struct FetchGroupStreamsSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::GroupStreamsRequest> for FetchGroupStreamsSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::GroupStreamsRequest>
+                    for FetchGroupStreamsSvc<T> {
                         type Response = super::GroupStreamsAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::GroupStreamsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GroupStreamsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::fetch_group_streams(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::fetch_group_streams(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11774,8 +14580,14 @@ pub mod peer_server {
                         let method = FetchGroupStreamsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11784,12 +14596,21 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/ChangeKafkaOffsets" => {
                     #[allow(non_camel_case_types)]
                     struct ChangeKafkaOffsetsSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::KafkaOffsetChanges> for ChangeKafkaOffsetsSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::KafkaOffsetChanges>
+                    for ChangeKafkaOffsetsSvc<T> {
                         type Response = super::KafkaOffsetChangesAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::KafkaOffsetChanges>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::KafkaOffsetChanges>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::change_kafka_offsets(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::change_kafka_offsets(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11802,8 +14623,14 @@ pub mod peer_server {
                         let method = ChangeKafkaOffsetsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11812,12 +14639,21 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/OpenName" => {
                     #[allow(non_camel_case_types)]
                     struct OpenNameSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::OpenNameRequest> for OpenNameSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::OpenNameRequest>
+                    for OpenNameSvc<T> {
                         type Response = super::OpenNameAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::OpenNameRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::OpenNameRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::open_name(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::open_name(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11830,8 +14666,14 @@ pub mod peer_server {
                         let method = OpenNameSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11840,12 +14682,23 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/JoinTransaction" => {
                     #[allow(non_camel_case_types)]
                     struct JoinTransactionSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::JoinTransactionRequest> for JoinTransactionSvc<T> {
+                    impl<
+                        T: Peer,
+                    > tonic::server::UnaryService<super::JoinTransactionRequest>
+                    for JoinTransactionSvc<T> {
                         type Response = super::JoinTransactionAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::JoinTransactionRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::JoinTransactionRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::join_transaction(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::join_transaction(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11858,8 +14711,14 @@ pub mod peer_server {
                         let method = JoinTransactionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11868,12 +14727,23 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/EndTransaction" => {
                     #[allow(non_camel_case_types)]
                     struct EndTransactionSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ForwardedEndTransaction> for EndTransactionSvc<T> {
+                    impl<
+                        T: Peer,
+                    > tonic::server::UnaryService<super::ForwardedEndTransaction>
+                    for EndTransactionSvc<T> {
                         type Response = super::EndTransactionAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ForwardedEndTransaction>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ForwardedEndTransaction>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::end_transaction(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::end_transaction(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11886,8 +14756,14 @@ pub mod peer_server {
                         let method = EndTransactionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11896,12 +14772,24 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/FetchTransactionStanding" => {
                     #[allow(non_camel_case_types)]
                     struct FetchTransactionStandingSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::TransactionStandingRequest> for FetchTransactionStandingSvc<T> {
+                    impl<
+                        T: Peer,
+                    > tonic::server::UnaryService<super::TransactionStandingRequest>
+                    for FetchTransactionStandingSvc<T> {
                         type Response = super::TransactionStandingAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::TransactionStandingRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TransactionStandingRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::fetch_transaction_standing(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::fetch_transaction_standing(&inner, request)
+                                    .await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11914,8 +14802,14 @@ pub mod peer_server {
                         let method = FetchTransactionStandingSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11924,12 +14818,21 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/ListNames" => {
                     #[allow(non_camel_case_types)]
                     struct ListNamesSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ListNamesRequest> for ListNamesSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::ListNamesRequest>
+                    for ListNamesSvc<T> {
                         type Response = super::ListNamesAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListNamesRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListNamesRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::list_names(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::list_names(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11942,8 +14845,14 @@ pub mod peer_server {
                         let method = ListNamesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11952,12 +14861,21 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/ChangeName" => {
                     #[allow(non_camel_case_types)]
                     struct ChangeNameSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ChangeNameRequest> for ChangeNameSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::ChangeNameRequest>
+                    for ChangeNameSvc<T> {
                         type Response = super::ChangeNameAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ChangeNameRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangeNameRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::change_name(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::change_name(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11970,8 +14888,14 @@ pub mod peer_server {
                         let method = ChangeNameSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11980,12 +14904,21 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/Prepare" => {
                     #[allow(non_camel_case_types)]
                     struct PrepareSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::PrepareRequest> for PrepareSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::PrepareRequest>
+                    for PrepareSvc<T> {
                         type Response = super::PrepareAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::PrepareRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PrepareRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::prepare(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::prepare(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11998,8 +14931,14 @@ pub mod peer_server {
                         let method = PrepareSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12008,12 +14947,21 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/WriteMarkers" => {
                     #[allow(non_camel_case_types)]
                     struct WriteMarkersSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::WriteMarkersRequest> for WriteMarkersSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::WriteMarkersRequest>
+                    for WriteMarkersSvc<T> {
                         type Response = super::WriteMarkersAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::WriteMarkersRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WriteMarkersRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::write_markers(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::write_markers(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12026,8 +14974,14 @@ pub mod peer_server {
                         let method = WriteMarkersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12036,12 +14990,21 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/AskQueueStore" => {
                     #[allow(non_camel_case_types)]
                     struct AskQueueStoreSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::QueueStoreRequest> for AskQueueStoreSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::QueueStoreRequest>
+                    for AskQueueStoreSvc<T> {
                         type Response = super::QueueAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::QueueStoreRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueStoreRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::ask_queue_store(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::ask_queue_store(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12054,8 +15017,14 @@ pub mod peer_server {
                         let method = AskQueueStoreSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12064,12 +15033,21 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/TakeFromQueue" => {
                     #[allow(non_camel_case_types)]
                     struct TakeFromQueueSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::QueueTakeRequest> for TakeFromQueueSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::QueueTakeRequest>
+                    for TakeFromQueueSvc<T> {
                         type Response = super::QueueAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::QueueTakeRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueTakeRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::take_from_queue(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::take_from_queue(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12082,8 +15060,14 @@ pub mod peer_server {
                         let method = TakeFromQueueSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12092,12 +15076,21 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/SettleInQueue" => {
                     #[allow(non_camel_case_types)]
                     struct SettleInQueueSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::QueueSettleRequest> for SettleInQueueSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::QueueSettleRequest>
+                    for SettleInQueueSvc<T> {
                         type Response = super::QueueAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::QueueSettleRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueSettleRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::settle_in_queue(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::settle_in_queue(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12110,8 +15103,14 @@ pub mod peer_server {
                         let method = SettleInQueueSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12120,12 +15119,23 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/FetchQueueProgress" => {
                     #[allow(non_camel_case_types)]
                     struct FetchQueueProgressSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::QueueProgressRequest> for FetchQueueProgressSvc<T> {
+                    impl<
+                        T: Peer,
+                    > tonic::server::UnaryService<super::QueueProgressRequest>
+                    for FetchQueueProgressSvc<T> {
                         type Response = super::QueueAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::QueueProgressRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueProgressRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::fetch_queue_progress(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::fetch_queue_progress(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12138,8 +15148,14 @@ pub mod peer_server {
                         let method = FetchQueueProgressSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12148,12 +15164,21 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/ChangeQueuePartition" => {
                     #[allow(non_camel_case_types)]
                     struct ChangeQueuePartitionSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::QueueChangeRequest> for ChangeQueuePartitionSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::QueueChangeRequest>
+                    for ChangeQueuePartitionSvc<T> {
                         type Response = super::QueueAnswer;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::QueueChangeRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueChangeRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::change_queue_partition(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::change_queue_partition(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12166,8 +15191,14 @@ pub mod peer_server {
                         let method = ChangeQueuePartitionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12176,12 +15207,21 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/AskLinks" => {
                     #[allow(non_camel_case_types)]
                     struct AskLinksSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::LinkWords> for AskLinksSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::LinkWords>
+                    for AskLinksSvc<T> {
                         type Response = super::LinkWords;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::LinkWords>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LinkWords>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::ask_links(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::ask_links(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12194,8 +15234,14 @@ pub mod peer_server {
                         let method = AskLinksSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12204,16 +15250,26 @@ pub mod peer_server {
                 "/liftbridge.v1.Peer/Publish" => {
                     #[allow(non_camel_case_types)]
                     struct PublishSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::StreamingService<super::ForwardedPublish> for PublishSvc<T> {
+                    impl<
+                        T: Peer,
+                    > tonic::server::StreamingService<super::ForwardedPublish>
+                    for PublishSvc<T> {
                         type Response = super::ForwardedOutcome;
                         type ResponseStream = T::PublishStream;
-                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::ForwardedPublish>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ForwardedPublish>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::publish(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::publish(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12226,20 +15282,38 @@ pub mod peer_server {
                         let method = PublishSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -12422,9 +15496,15 @@ pub struct ReadResponse {
 }
 /// Generated client implementations.
 pub mod batches_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     #[derive(Debug, Clone)]
     pub struct BatchesClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -12455,16 +15535,22 @@ pub mod batches_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> BatchesClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> BatchesClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             BatchesClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -12511,16 +15597,25 @@ pub mod batches_client {
         pub async fn append(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::AppendRequest>,
-        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::AppendResponse>>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::AppendResponse>>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Batches/Append");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Batches/Append",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Batches", "Append"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Batches", "Append"));
             self.inner.streaming(req, path, codec).await
         }
         /// Reads a partition as `Subscribe` of the Liftbridge API does, in whole batches. There is no reverse order, and no
@@ -12528,28 +15623,46 @@ pub mod batches_client {
         pub async fn read(
             &mut self,
             request: impl tonic::IntoRequest<crate::api::SubscribeRequest>,
-        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::ReadResponse>>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ReadResponse>>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Batches/Read");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Batches/Read",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Batches", "Read"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Batches", "Read"));
             self.inner.server_streaming(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod batches_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with BatchesServer.
     #[async_trait]
     pub trait Batches: std::marker::Send + std::marker::Sync + 'static {
         /// Server streaming response type for the Append method.
-        type AppendStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::AppendResponse, tonic::Status>>
+        type AppendStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::AppendResponse, tonic::Status>,
+            >
             + std::marker::Send
             + 'static;
         /// Appends batches to one partition, in their order. Each stored batch is answered, in the same order.
@@ -12566,7 +15679,9 @@ pub mod batches_server {
             request: tonic::Request<tonic::Streaming<super::AppendRequest>>,
         ) -> std::result::Result<tonic::Response<Self::AppendStream>, tonic::Status>;
         /// Server streaming response type for the Read method.
-        type ReadStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::ReadResponse, tonic::Status>>
+        type ReadStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ReadResponse, tonic::Status>,
+            >
             + std::marker::Send
             + 'static;
         /// Reads a partition as `Subscribe` of the Liftbridge API does, in whole batches. There is no reverse order, and no
@@ -12597,7 +15712,10 @@ pub mod batches_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -12641,7 +15759,10 @@ pub mod batches_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -12649,16 +15770,26 @@ pub mod batches_server {
                 "/liftbridge.v1.Batches/Append" => {
                     #[allow(non_camel_case_types)]
                     struct AppendSvc<T: Batches>(pub Arc<T>);
-                    impl<T: Batches> tonic::server::StreamingService<super::AppendRequest> for AppendSvc<T> {
+                    impl<
+                        T: Batches,
+                    > tonic::server::StreamingService<super::AppendRequest>
+                    for AppendSvc<T> {
                         type Response = super::AppendResponse;
                         type ResponseStream = T::AppendStream;
-                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::AppendRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::AppendRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Batches>::append(&inner, request).await };
+                            let fut = async move {
+                                <T as Batches>::append(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12671,8 +15802,14 @@ pub mod batches_server {
                         let method = AppendSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
@@ -12681,13 +15818,24 @@ pub mod batches_server {
                 "/liftbridge.v1.Batches/Read" => {
                     #[allow(non_camel_case_types)]
                     struct ReadSvc<T: Batches>(pub Arc<T>);
-                    impl<T: Batches> tonic::server::ServerStreamingService<crate::api::SubscribeRequest> for ReadSvc<T> {
+                    impl<
+                        T: Batches,
+                    > tonic::server::ServerStreamingService<crate::api::SubscribeRequest>
+                    for ReadSvc<T> {
                         type Response = super::ReadResponse;
                         type ResponseStream = T::ReadStream;
-                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<crate::api::SubscribeRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::api::SubscribeRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Batches>::read(&inner, request).await };
+                            let fut = async move {
+                                <T as Batches>::read(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12700,20 +15848,38 @@ pub mod batches_server {
                         let method = ReadSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.server_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -12776,7 +15942,10 @@ pub struct BatchedMessage {
     #[prost(bytes = "bytes", tag = "2")]
     pub value: ::prost::bytes::Bytes,
     #[prost(map = "string, bytes", tag = "3")]
-    pub headers: ::std::collections::HashMap<::prost::alloc::string::String, ::prost::bytes::Bytes>,
+    pub headers: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::bytes::Bytes,
+    >,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PublishBatchResponse {
@@ -12836,9 +16005,15 @@ pub struct DescribedProducer {
 }
 /// Generated client implementations.
 pub mod producers_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     #[derive(Debug, Clone)]
     pub struct ProducersClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -12869,16 +16044,22 @@ pub mod producers_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> ProducersClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ProducersClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ProducersClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -12920,30 +16101,50 @@ pub mod producers_client {
         pub async fn open_producer(
             &mut self,
             request: impl tonic::IntoRequest<super::OpenProducerRequest>,
-        ) -> std::result::Result<tonic::Response<super::OpenProducerResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::OpenProducerResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Producers/OpenProducer");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Producers/OpenProducer",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Producers", "OpenProducer"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Producers", "OpenProducer"));
             self.inner.unary(req, path, codec).await
         }
         /// Stores messages in a row in one partition: all of them or none. Any server answers. Errors are those of `Publish`.
         pub async fn publish_batch(
             &mut self,
             request: impl tonic::IntoRequest<super::PublishBatchRequest>,
-        ) -> std::result::Result<tonic::Response<super::PublishBatchResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::PublishBatchResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Producers/PublishBatch");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Producers/PublishBatch",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Producers", "PublishBatch"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Producers", "PublishBatch"));
             self.inner.unary(req, path, codec).await
         }
         /// What one partition knows of producers and message ids. Its leader answers. NOT_FOUND: there is no such partition.
@@ -12951,22 +16152,38 @@ pub mod producers_client {
         pub async fn describe_producers(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeProducersRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeProducersResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeProducersResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Producers/DescribeProducers");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Producers/DescribeProducers",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Producers", "DescribeProducers"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Producers", "DescribeProducers"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod producers_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ProducersServer.
     #[async_trait]
@@ -12978,18 +16195,27 @@ pub mod producers_server {
         async fn open_producer(
             &self,
             request: tonic::Request<super::OpenProducerRequest>,
-        ) -> std::result::Result<tonic::Response<super::OpenProducerResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::OpenProducerResponse>,
+            tonic::Status,
+        >;
         /// Stores messages in a row in one partition: all of them or none. Any server answers. Errors are those of `Publish`.
         async fn publish_batch(
             &self,
             request: tonic::Request<super::PublishBatchRequest>,
-        ) -> std::result::Result<tonic::Response<super::PublishBatchResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::PublishBatchResponse>,
+            tonic::Status,
+        >;
         /// What one partition knows of producers and message ids. Its leader answers. NOT_FOUND: there is no such partition.
         /// FAILED_PRECONDITION: another server leads it, or it is paused.
         async fn describe_producers(
             &self,
             request: tonic::Request<super::DescribeProducersRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeProducersResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeProducersResponse>,
+            tonic::Status,
+        >;
     }
     #[derive(Debug)]
     pub struct ProducersServer<T> {
@@ -13012,7 +16238,10 @@ pub mod producers_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -13056,7 +16285,10 @@ pub mod producers_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -13064,12 +16296,23 @@ pub mod producers_server {
                 "/liftbridge.v1.Producers/OpenProducer" => {
                     #[allow(non_camel_case_types)]
                     struct OpenProducerSvc<T: Producers>(pub Arc<T>);
-                    impl<T: Producers> tonic::server::UnaryService<super::OpenProducerRequest> for OpenProducerSvc<T> {
+                    impl<
+                        T: Producers,
+                    > tonic::server::UnaryService<super::OpenProducerRequest>
+                    for OpenProducerSvc<T> {
                         type Response = super::OpenProducerResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::OpenProducerRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::OpenProducerRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Producers>::open_producer(&inner, request).await };
+                            let fut = async move {
+                                <T as Producers>::open_producer(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13082,8 +16325,14 @@ pub mod producers_server {
                         let method = OpenProducerSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13092,12 +16341,23 @@ pub mod producers_server {
                 "/liftbridge.v1.Producers/PublishBatch" => {
                     #[allow(non_camel_case_types)]
                     struct PublishBatchSvc<T: Producers>(pub Arc<T>);
-                    impl<T: Producers> tonic::server::UnaryService<super::PublishBatchRequest> for PublishBatchSvc<T> {
+                    impl<
+                        T: Producers,
+                    > tonic::server::UnaryService<super::PublishBatchRequest>
+                    for PublishBatchSvc<T> {
                         type Response = super::PublishBatchResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::PublishBatchRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PublishBatchRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Producers>::publish_batch(&inner, request).await };
+                            let fut = async move {
+                                <T as Producers>::publish_batch(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13110,8 +16370,14 @@ pub mod producers_server {
                         let method = PublishBatchSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13120,12 +16386,23 @@ pub mod producers_server {
                 "/liftbridge.v1.Producers/DescribeProducers" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeProducersSvc<T: Producers>(pub Arc<T>);
-                    impl<T: Producers> tonic::server::UnaryService<super::DescribeProducersRequest> for DescribeProducersSvc<T> {
+                    impl<
+                        T: Producers,
+                    > tonic::server::UnaryService<super::DescribeProducersRequest>
+                    for DescribeProducersSvc<T> {
                         type Response = super::DescribeProducersResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::DescribeProducersRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeProducersRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Producers>::describe_producers(&inner, request).await };
+                            let fut = async move {
+                                <T as Producers>::describe_producers(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13138,20 +16415,38 @@ pub mod producers_server {
                         let method = DescribeProducersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -13433,9 +16728,15 @@ impl RestoreMode {
 }
 /// Generated client implementations.
 pub mod archive_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     #[derive(Debug, Clone)]
     pub struct ArchiveClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -13466,16 +16767,22 @@ pub mod archive_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> ArchiveClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ArchiveClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ArchiveClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -13514,75 +16821,125 @@ pub mod archive_client {
         pub async fn archive_status(
             &mut self,
             request: impl tonic::IntoRequest<super::ArchiveStatusRequest>,
-        ) -> std::result::Result<tonic::Response<super::ArchiveStatusResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ArchiveStatusResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/ArchiveStatus");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Archive/ArchiveStatus",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "ArchiveStatus"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Archive", "ArchiveStatus"));
             self.inner.unary(req, path, codec).await
         }
         /// The archived messages of a partition, and the files of the called server.
         pub async fn explain_archive(
             &mut self,
             request: impl tonic::IntoRequest<super::ExplainArchiveRequest>,
-        ) -> std::result::Result<tonic::Response<super::ExplainArchiveResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ExplainArchiveResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/ExplainArchive");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Archive/ExplainArchive",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "ExplainArchive"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Archive", "ExplainArchive"));
             self.inner.unary(req, path, codec).await
         }
         /// Lets all servers upload now, and writes a catalogue.
         pub async fn upload_now(
             &mut self,
             request: impl tonic::IntoRequest<super::UploadNowRequest>,
-        ) -> std::result::Result<tonic::Response<super::UploadNowResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::UploadNowResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/UploadNow");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Archive/UploadNow",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "UploadNow"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Archive", "UploadNow"));
             self.inner.unary(req, path, codec).await
         }
         /// Does the same, and deletes the objects that nothing refers to.
         pub async fn sweep_archive(
             &mut self,
             request: impl tonic::IntoRequest<super::SweepArchiveRequest>,
-        ) -> std::result::Result<tonic::Response<super::SweepArchiveResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::SweepArchiveResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/SweepArchive");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Archive/SweepArchive",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "SweepArchive"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Archive", "SweepArchive"));
             self.inner.unary(req, path, codec).await
         }
         /// Compares the metadata with the store. Leaders upload damaged ranges again if they still have them.
         pub async fn verify_archive(
             &mut self,
             request: impl tonic::IntoRequest<super::VerifyArchiveRequest>,
-        ) -> std::result::Result<tonic::Response<super::VerifyArchiveResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::VerifyArchiveResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/VerifyArchive");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Archive/VerifyArchive",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "VerifyArchive"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Archive", "VerifyArchive"));
             self.inner.unary(req, path, codec).await
         }
         /// Uploads all streams, and keeps this state until the backup is deleted.
@@ -13593,106 +16950,179 @@ pub mod archive_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/CreateBackup");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Archive/CreateBackup",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "CreateBackup"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Archive", "CreateBackup"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn list_backups(
             &mut self,
             request: impl tonic::IntoRequest<super::ListBackupsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListBackupsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListBackupsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/ListBackups");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Archive/ListBackups",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "ListBackups"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Archive", "ListBackups"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn delete_backup(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteBackupRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteBackupResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteBackupResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/DeleteBackup");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Archive/DeleteBackup",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "DeleteBackup"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Archive", "DeleteBackup"));
             self.inner.unary(req, path, codec).await
         }
         /// Creates streams from an archive. It never changes a stream that exists.
         pub async fn restore(
             &mut self,
             request: impl tonic::IntoRequest<super::RestoreRequest>,
-        ) -> std::result::Result<tonic::Response<super::RestoreResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/Restore");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Archive/Restore",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "Restore"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Archive", "Restore"));
             self.inner.unary(req, path, codec).await
         }
         /// Creates a stream that takes only imported batches, or continues an interrupted import.
         pub async fn begin_import(
             &mut self,
             request: impl tonic::IntoRequest<super::BeginImportRequest>,
-        ) -> std::result::Result<tonic::Response<super::BeginImportResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::BeginImportResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/BeginImport");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Archive/BeginImport",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "BeginImport"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Archive", "BeginImport"));
             self.inner.unary(req, path, codec).await
         }
         /// Only the leader of the partition answers.
         pub async fn import_batches(
             &mut self,
             request: impl tonic::IntoRequest<super::ImportBatchesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ImportBatchesResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ImportBatchesResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/ImportBatches");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Archive/ImportBatches",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "ImportBatches"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Archive", "ImportBatches"));
             self.inner.unary(req, path, codec).await
         }
         /// Opens the stream to publishers.
         pub async fn finish_import(
             &mut self,
             request: impl tonic::IntoRequest<super::FinishImportRequest>,
-        ) -> std::result::Result<tonic::Response<super::FinishImportResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::FinishImportResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Archive/FinishImport");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Archive/FinishImport",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Archive", "FinishImport"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Archive", "FinishImport"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod archive_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ArchiveServer.
     #[async_trait]
@@ -13701,27 +17131,42 @@ pub mod archive_server {
         async fn archive_status(
             &self,
             request: tonic::Request<super::ArchiveStatusRequest>,
-        ) -> std::result::Result<tonic::Response<super::ArchiveStatusResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ArchiveStatusResponse>,
+            tonic::Status,
+        >;
         /// The archived messages of a partition, and the files of the called server.
         async fn explain_archive(
             &self,
             request: tonic::Request<super::ExplainArchiveRequest>,
-        ) -> std::result::Result<tonic::Response<super::ExplainArchiveResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ExplainArchiveResponse>,
+            tonic::Status,
+        >;
         /// Lets all servers upload now, and writes a catalogue.
         async fn upload_now(
             &self,
             request: tonic::Request<super::UploadNowRequest>,
-        ) -> std::result::Result<tonic::Response<super::UploadNowResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::UploadNowResponse>,
+            tonic::Status,
+        >;
         /// Does the same, and deletes the objects that nothing refers to.
         async fn sweep_archive(
             &self,
             request: tonic::Request<super::SweepArchiveRequest>,
-        ) -> std::result::Result<tonic::Response<super::SweepArchiveResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::SweepArchiveResponse>,
+            tonic::Status,
+        >;
         /// Compares the metadata with the store. Leaders upload damaged ranges again if they still have them.
         async fn verify_archive(
             &self,
             request: tonic::Request<super::VerifyArchiveRequest>,
-        ) -> std::result::Result<tonic::Response<super::VerifyArchiveResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::VerifyArchiveResponse>,
+            tonic::Status,
+        >;
         /// Uploads all streams, and keeps this state until the backup is deleted.
         async fn create_backup(
             &self,
@@ -13730,11 +17175,17 @@ pub mod archive_server {
         async fn list_backups(
             &self,
             request: tonic::Request<super::ListBackupsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListBackupsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListBackupsResponse>,
+            tonic::Status,
+        >;
         async fn delete_backup(
             &self,
             request: tonic::Request<super::DeleteBackupRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteBackupResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteBackupResponse>,
+            tonic::Status,
+        >;
         /// Creates streams from an archive. It never changes a stream that exists.
         async fn restore(
             &self,
@@ -13744,17 +17195,26 @@ pub mod archive_server {
         async fn begin_import(
             &self,
             request: tonic::Request<super::BeginImportRequest>,
-        ) -> std::result::Result<tonic::Response<super::BeginImportResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::BeginImportResponse>,
+            tonic::Status,
+        >;
         /// Only the leader of the partition answers.
         async fn import_batches(
             &self,
             request: tonic::Request<super::ImportBatchesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ImportBatchesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ImportBatchesResponse>,
+            tonic::Status,
+        >;
         /// Opens the stream to publishers.
         async fn finish_import(
             &self,
             request: tonic::Request<super::FinishImportRequest>,
-        ) -> std::result::Result<tonic::Response<super::FinishImportResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::FinishImportResponse>,
+            tonic::Status,
+        >;
     }
     #[derive(Debug)]
     pub struct ArchiveServer<T> {
@@ -13777,7 +17237,10 @@ pub mod archive_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -13821,7 +17284,10 @@ pub mod archive_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -13829,12 +17295,23 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/ArchiveStatus" => {
                     #[allow(non_camel_case_types)]
                     struct ArchiveStatusSvc<T: Archive>(pub Arc<T>);
-                    impl<T: Archive> tonic::server::UnaryService<super::ArchiveStatusRequest> for ArchiveStatusSvc<T> {
+                    impl<
+                        T: Archive,
+                    > tonic::server::UnaryService<super::ArchiveStatusRequest>
+                    for ArchiveStatusSvc<T> {
                         type Response = super::ArchiveStatusResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ArchiveStatusRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ArchiveStatusRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Archive>::archive_status(&inner, request).await };
+                            let fut = async move {
+                                <T as Archive>::archive_status(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13847,8 +17324,14 @@ pub mod archive_server {
                         let method = ArchiveStatusSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13857,12 +17340,23 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/ExplainArchive" => {
                     #[allow(non_camel_case_types)]
                     struct ExplainArchiveSvc<T: Archive>(pub Arc<T>);
-                    impl<T: Archive> tonic::server::UnaryService<super::ExplainArchiveRequest> for ExplainArchiveSvc<T> {
+                    impl<
+                        T: Archive,
+                    > tonic::server::UnaryService<super::ExplainArchiveRequest>
+                    for ExplainArchiveSvc<T> {
                         type Response = super::ExplainArchiveResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ExplainArchiveRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExplainArchiveRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Archive>::explain_archive(&inner, request).await };
+                            let fut = async move {
+                                <T as Archive>::explain_archive(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13875,8 +17369,14 @@ pub mod archive_server {
                         let method = ExplainArchiveSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13885,12 +17385,21 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/UploadNow" => {
                     #[allow(non_camel_case_types)]
                     struct UploadNowSvc<T: Archive>(pub Arc<T>);
-                    impl<T: Archive> tonic::server::UnaryService<super::UploadNowRequest> for UploadNowSvc<T> {
+                    impl<T: Archive> tonic::server::UnaryService<super::UploadNowRequest>
+                    for UploadNowSvc<T> {
                         type Response = super::UploadNowResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::UploadNowRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UploadNowRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Archive>::upload_now(&inner, request).await };
+                            let fut = async move {
+                                <T as Archive>::upload_now(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13903,8 +17412,14 @@ pub mod archive_server {
                         let method = UploadNowSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13913,12 +17428,23 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/SweepArchive" => {
                     #[allow(non_camel_case_types)]
                     struct SweepArchiveSvc<T: Archive>(pub Arc<T>);
-                    impl<T: Archive> tonic::server::UnaryService<super::SweepArchiveRequest> for SweepArchiveSvc<T> {
+                    impl<
+                        T: Archive,
+                    > tonic::server::UnaryService<super::SweepArchiveRequest>
+                    for SweepArchiveSvc<T> {
                         type Response = super::SweepArchiveResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::SweepArchiveRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SweepArchiveRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Archive>::sweep_archive(&inner, request).await };
+                            let fut = async move {
+                                <T as Archive>::sweep_archive(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13931,8 +17457,14 @@ pub mod archive_server {
                         let method = SweepArchiveSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13941,12 +17473,23 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/VerifyArchive" => {
                     #[allow(non_camel_case_types)]
                     struct VerifyArchiveSvc<T: Archive>(pub Arc<T>);
-                    impl<T: Archive> tonic::server::UnaryService<super::VerifyArchiveRequest> for VerifyArchiveSvc<T> {
+                    impl<
+                        T: Archive,
+                    > tonic::server::UnaryService<super::VerifyArchiveRequest>
+                    for VerifyArchiveSvc<T> {
                         type Response = super::VerifyArchiveResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::VerifyArchiveRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::VerifyArchiveRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Archive>::verify_archive(&inner, request).await };
+                            let fut = async move {
+                                <T as Archive>::verify_archive(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13959,8 +17502,14 @@ pub mod archive_server {
                         let method = VerifyArchiveSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13969,12 +17518,23 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/CreateBackup" => {
                     #[allow(non_camel_case_types)]
                     struct CreateBackupSvc<T: Archive>(pub Arc<T>);
-                    impl<T: Archive> tonic::server::UnaryService<super::CreateBackupRequest> for CreateBackupSvc<T> {
+                    impl<
+                        T: Archive,
+                    > tonic::server::UnaryService<super::CreateBackupRequest>
+                    for CreateBackupSvc<T> {
                         type Response = super::Backup;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::CreateBackupRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateBackupRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Archive>::create_backup(&inner, request).await };
+                            let fut = async move {
+                                <T as Archive>::create_backup(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13987,8 +17547,14 @@ pub mod archive_server {
                         let method = CreateBackupSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13997,12 +17563,23 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/ListBackups" => {
                     #[allow(non_camel_case_types)]
                     struct ListBackupsSvc<T: Archive>(pub Arc<T>);
-                    impl<T: Archive> tonic::server::UnaryService<super::ListBackupsRequest> for ListBackupsSvc<T> {
+                    impl<
+                        T: Archive,
+                    > tonic::server::UnaryService<super::ListBackupsRequest>
+                    for ListBackupsSvc<T> {
                         type Response = super::ListBackupsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListBackupsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListBackupsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Archive>::list_backups(&inner, request).await };
+                            let fut = async move {
+                                <T as Archive>::list_backups(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -14015,8 +17592,14 @@ pub mod archive_server {
                         let method = ListBackupsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14025,12 +17608,23 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/DeleteBackup" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteBackupSvc<T: Archive>(pub Arc<T>);
-                    impl<T: Archive> tonic::server::UnaryService<super::DeleteBackupRequest> for DeleteBackupSvc<T> {
+                    impl<
+                        T: Archive,
+                    > tonic::server::UnaryService<super::DeleteBackupRequest>
+                    for DeleteBackupSvc<T> {
                         type Response = super::DeleteBackupResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::DeleteBackupRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteBackupRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Archive>::delete_backup(&inner, request).await };
+                            let fut = async move {
+                                <T as Archive>::delete_backup(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -14043,8 +17637,14 @@ pub mod archive_server {
                         let method = DeleteBackupSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14053,12 +17653,21 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/Restore" => {
                     #[allow(non_camel_case_types)]
                     struct RestoreSvc<T: Archive>(pub Arc<T>);
-                    impl<T: Archive> tonic::server::UnaryService<super::RestoreRequest> for RestoreSvc<T> {
+                    impl<T: Archive> tonic::server::UnaryService<super::RestoreRequest>
+                    for RestoreSvc<T> {
                         type Response = super::RestoreResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::RestoreRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RestoreRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Archive>::restore(&inner, request).await };
+                            let fut = async move {
+                                <T as Archive>::restore(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -14071,8 +17680,14 @@ pub mod archive_server {
                         let method = RestoreSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14081,12 +17696,23 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/BeginImport" => {
                     #[allow(non_camel_case_types)]
                     struct BeginImportSvc<T: Archive>(pub Arc<T>);
-                    impl<T: Archive> tonic::server::UnaryService<super::BeginImportRequest> for BeginImportSvc<T> {
+                    impl<
+                        T: Archive,
+                    > tonic::server::UnaryService<super::BeginImportRequest>
+                    for BeginImportSvc<T> {
                         type Response = super::BeginImportResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::BeginImportRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BeginImportRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Archive>::begin_import(&inner, request).await };
+                            let fut = async move {
+                                <T as Archive>::begin_import(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -14099,8 +17725,14 @@ pub mod archive_server {
                         let method = BeginImportSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14109,12 +17741,23 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/ImportBatches" => {
                     #[allow(non_camel_case_types)]
                     struct ImportBatchesSvc<T: Archive>(pub Arc<T>);
-                    impl<T: Archive> tonic::server::UnaryService<super::ImportBatchesRequest> for ImportBatchesSvc<T> {
+                    impl<
+                        T: Archive,
+                    > tonic::server::UnaryService<super::ImportBatchesRequest>
+                    for ImportBatchesSvc<T> {
                         type Response = super::ImportBatchesResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ImportBatchesRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ImportBatchesRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Archive>::import_batches(&inner, request).await };
+                            let fut = async move {
+                                <T as Archive>::import_batches(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -14127,8 +17770,14 @@ pub mod archive_server {
                         let method = ImportBatchesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14137,12 +17786,23 @@ pub mod archive_server {
                 "/liftbridge.v1.Archive/FinishImport" => {
                     #[allow(non_camel_case_types)]
                     struct FinishImportSvc<T: Archive>(pub Arc<T>);
-                    impl<T: Archive> tonic::server::UnaryService<super::FinishImportRequest> for FinishImportSvc<T> {
+                    impl<
+                        T: Archive,
+                    > tonic::server::UnaryService<super::FinishImportRequest>
+                    for FinishImportSvc<T> {
                         type Response = super::FinishImportResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::FinishImportRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FinishImportRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Archive>::finish_import(&inner, request).await };
+                            let fut = async move {
+                                <T as Archive>::finish_import(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -14155,20 +17815,38 @@ pub mod archive_server {
                         let method = FinishImportSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -14369,7 +18047,10 @@ pub struct SubjectSettings {
 pub struct SetCheckRequest {
     /// Stream settings that are stored as topic configs, such as `liftbridge.schema.check`. An empty value removes one.
     #[prost(map = "string, string", tag = "3")]
-    pub configs: ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub configs: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     #[prost(oneof = "set_check_request::Stream", tags = "1, 2")]
     pub stream: ::core::option::Option<set_check_request::Stream>,
 }
@@ -14387,13 +18068,22 @@ pub mod set_check_request {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StreamChecks {
     #[prost(map = "string, string", tag = "1")]
-    pub configs: ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub configs: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 /// Generated client implementations.
 pub mod schemas_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// With an outside registry, `GetSchema` and `ListSubjects` ask that one, and the other calls about schemas are refused.
     #[derive(Debug, Clone)]
     pub struct SchemasClient<T> {
@@ -14425,16 +18115,22 @@ pub mod schemas_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> SchemasClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> SchemasClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             SchemasClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -14473,88 +18169,148 @@ pub mod schemas_client {
         pub async fn register_schema(
             &mut self,
             request: impl tonic::IntoRequest<super::RegisterSchemaRequest>,
-        ) -> std::result::Result<tonic::Response<super::RegisteredVersion>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::RegisteredVersion>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Schemas/RegisterSchema");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Schemas/RegisterSchema",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Schemas", "RegisterSchema"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Schemas", "RegisterSchema"));
             self.inner.unary(req, path, codec).await
         }
         /// Says why a schema would be refused. Changes nothing.
         pub async fn check_schema(
             &mut self,
             request: impl tonic::IntoRequest<super::RegisterSchemaRequest>,
-        ) -> std::result::Result<tonic::Response<super::CheckSchemaResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::CheckSchemaResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Schemas/CheckSchema");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Schemas/CheckSchema",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Schemas", "CheckSchema"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Schemas", "CheckSchema"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn get_schema(
             &mut self,
             request: impl tonic::IntoRequest<super::GetSchemaRequest>,
-        ) -> std::result::Result<tonic::Response<super::RegisteredSchema>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::RegisteredSchema>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Schemas/GetSchema");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Schemas/GetSchema",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Schemas", "GetSchema"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Schemas", "GetSchema"));
             self.inner.unary(req, path, codec).await
         }
         /// The subjects that the client may read, in pages.
         pub async fn list_subjects(
             &mut self,
             request: impl tonic::IntoRequest<super::ListSubjectsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListSubjectsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListSubjectsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Schemas/ListSubjects");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Schemas/ListSubjects",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Schemas", "ListSubjects"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Schemas", "ListSubjects"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn delete_schemas(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteSchemasRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteSchemasResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteSchemasResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Schemas/DeleteSchemas");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Schemas/DeleteSchemas",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Schemas", "DeleteSchemas"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Schemas", "DeleteSchemas"));
             self.inner.unary(req, path, codec).await
         }
         /// Changes the settings that the request has, and answers with those that hold.
         pub async fn configure_subject(
             &mut self,
             request: impl tonic::IntoRequest<super::ConfigureSubjectRequest>,
-        ) -> std::result::Result<tonic::Response<super::SubjectSettings>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::SubjectSettings>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Schemas/ConfigureSubject");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Schemas/ConfigureSubject",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Schemas", "ConfigureSubject"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Schemas", "ConfigureSubject"));
             self.inner.unary(req, path, codec).await
         }
         /// Changes the checks of a stream that the request names, and answers with all of them.
@@ -14565,18 +18321,31 @@ pub mod schemas_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Schemas/SetCheck");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Schemas/SetCheck",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Schemas", "SetCheck"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Schemas", "SetCheck"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod schemas_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with SchemasServer.
     #[async_trait]
@@ -14585,25 +18354,40 @@ pub mod schemas_server {
         async fn register_schema(
             &self,
             request: tonic::Request<super::RegisterSchemaRequest>,
-        ) -> std::result::Result<tonic::Response<super::RegisteredVersion>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::RegisteredVersion>,
+            tonic::Status,
+        >;
         /// Says why a schema would be refused. Changes nothing.
         async fn check_schema(
             &self,
             request: tonic::Request<super::RegisterSchemaRequest>,
-        ) -> std::result::Result<tonic::Response<super::CheckSchemaResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CheckSchemaResponse>,
+            tonic::Status,
+        >;
         async fn get_schema(
             &self,
             request: tonic::Request<super::GetSchemaRequest>,
-        ) -> std::result::Result<tonic::Response<super::RegisteredSchema>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::RegisteredSchema>,
+            tonic::Status,
+        >;
         /// The subjects that the client may read, in pages.
         async fn list_subjects(
             &self,
             request: tonic::Request<super::ListSubjectsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListSubjectsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListSubjectsResponse>,
+            tonic::Status,
+        >;
         async fn delete_schemas(
             &self,
             request: tonic::Request<super::DeleteSchemasRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteSchemasResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteSchemasResponse>,
+            tonic::Status,
+        >;
         /// Changes the settings that the request has, and answers with those that hold.
         async fn configure_subject(
             &self,
@@ -14637,7 +18421,10 @@ pub mod schemas_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -14681,7 +18468,10 @@ pub mod schemas_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -14689,12 +18479,23 @@ pub mod schemas_server {
                 "/liftbridge.v1.Schemas/RegisterSchema" => {
                     #[allow(non_camel_case_types)]
                     struct RegisterSchemaSvc<T: Schemas>(pub Arc<T>);
-                    impl<T: Schemas> tonic::server::UnaryService<super::RegisterSchemaRequest> for RegisterSchemaSvc<T> {
+                    impl<
+                        T: Schemas,
+                    > tonic::server::UnaryService<super::RegisterSchemaRequest>
+                    for RegisterSchemaSvc<T> {
                         type Response = super::RegisteredVersion;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::RegisterSchemaRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RegisterSchemaRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Schemas>::register_schema(&inner, request).await };
+                            let fut = async move {
+                                <T as Schemas>::register_schema(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -14707,8 +18508,14 @@ pub mod schemas_server {
                         let method = RegisterSchemaSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14717,12 +18524,23 @@ pub mod schemas_server {
                 "/liftbridge.v1.Schemas/CheckSchema" => {
                     #[allow(non_camel_case_types)]
                     struct CheckSchemaSvc<T: Schemas>(pub Arc<T>);
-                    impl<T: Schemas> tonic::server::UnaryService<super::RegisterSchemaRequest> for CheckSchemaSvc<T> {
+                    impl<
+                        T: Schemas,
+                    > tonic::server::UnaryService<super::RegisterSchemaRequest>
+                    for CheckSchemaSvc<T> {
                         type Response = super::CheckSchemaResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::RegisterSchemaRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RegisterSchemaRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Schemas>::check_schema(&inner, request).await };
+                            let fut = async move {
+                                <T as Schemas>::check_schema(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -14735,8 +18553,14 @@ pub mod schemas_server {
                         let method = CheckSchemaSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14745,12 +18569,21 @@ pub mod schemas_server {
                 "/liftbridge.v1.Schemas/GetSchema" => {
                     #[allow(non_camel_case_types)]
                     struct GetSchemaSvc<T: Schemas>(pub Arc<T>);
-                    impl<T: Schemas> tonic::server::UnaryService<super::GetSchemaRequest> for GetSchemaSvc<T> {
+                    impl<T: Schemas> tonic::server::UnaryService<super::GetSchemaRequest>
+                    for GetSchemaSvc<T> {
                         type Response = super::RegisteredSchema;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::GetSchemaRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetSchemaRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Schemas>::get_schema(&inner, request).await };
+                            let fut = async move {
+                                <T as Schemas>::get_schema(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -14763,8 +18596,14 @@ pub mod schemas_server {
                         let method = GetSchemaSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14773,12 +18612,23 @@ pub mod schemas_server {
                 "/liftbridge.v1.Schemas/ListSubjects" => {
                     #[allow(non_camel_case_types)]
                     struct ListSubjectsSvc<T: Schemas>(pub Arc<T>);
-                    impl<T: Schemas> tonic::server::UnaryService<super::ListSubjectsRequest> for ListSubjectsSvc<T> {
+                    impl<
+                        T: Schemas,
+                    > tonic::server::UnaryService<super::ListSubjectsRequest>
+                    for ListSubjectsSvc<T> {
                         type Response = super::ListSubjectsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListSubjectsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListSubjectsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Schemas>::list_subjects(&inner, request).await };
+                            let fut = async move {
+                                <T as Schemas>::list_subjects(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -14791,8 +18641,14 @@ pub mod schemas_server {
                         let method = ListSubjectsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14801,12 +18657,23 @@ pub mod schemas_server {
                 "/liftbridge.v1.Schemas/DeleteSchemas" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteSchemasSvc<T: Schemas>(pub Arc<T>);
-                    impl<T: Schemas> tonic::server::UnaryService<super::DeleteSchemasRequest> for DeleteSchemasSvc<T> {
+                    impl<
+                        T: Schemas,
+                    > tonic::server::UnaryService<super::DeleteSchemasRequest>
+                    for DeleteSchemasSvc<T> {
                         type Response = super::DeleteSchemasResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::DeleteSchemasRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteSchemasRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Schemas>::delete_schemas(&inner, request).await };
+                            let fut = async move {
+                                <T as Schemas>::delete_schemas(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -14819,8 +18686,14 @@ pub mod schemas_server {
                         let method = DeleteSchemasSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14829,12 +18702,23 @@ pub mod schemas_server {
                 "/liftbridge.v1.Schemas/ConfigureSubject" => {
                     #[allow(non_camel_case_types)]
                     struct ConfigureSubjectSvc<T: Schemas>(pub Arc<T>);
-                    impl<T: Schemas> tonic::server::UnaryService<super::ConfigureSubjectRequest> for ConfigureSubjectSvc<T> {
+                    impl<
+                        T: Schemas,
+                    > tonic::server::UnaryService<super::ConfigureSubjectRequest>
+                    for ConfigureSubjectSvc<T> {
                         type Response = super::SubjectSettings;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ConfigureSubjectRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ConfigureSubjectRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Schemas>::configure_subject(&inner, request).await };
+                            let fut = async move {
+                                <T as Schemas>::configure_subject(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -14847,8 +18731,14 @@ pub mod schemas_server {
                         let method = ConfigureSubjectSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -14857,12 +18747,21 @@ pub mod schemas_server {
                 "/liftbridge.v1.Schemas/SetCheck" => {
                     #[allow(non_camel_case_types)]
                     struct SetCheckSvc<T: Schemas>(pub Arc<T>);
-                    impl<T: Schemas> tonic::server::UnaryService<super::SetCheckRequest> for SetCheckSvc<T> {
+                    impl<T: Schemas> tonic::server::UnaryService<super::SetCheckRequest>
+                    for SetCheckSvc<T> {
                         type Response = super::StreamChecks;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::SetCheckRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetCheckRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Schemas>::set_check(&inner, request).await };
+                            let fut = async move {
+                                <T as Schemas>::set_check(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -14875,20 +18774,38 @@ pub mod schemas_server {
                         let method = SetCheckSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -14918,7 +18835,10 @@ pub struct ChangeLinkRequest {
     /// Only say what would happen. For `takeover`, `failover` and `reset`.
     #[prost(bool, tag = "2")]
     pub is_trial: bool,
-    #[prost(oneof = "change_link_request::Change", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 13, 15, 16, 17")]
+    #[prost(
+        oneof = "change_link_request::Change",
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 13, 15, 16, 17"
+    )]
     pub change: ::core::option::Option<change_link_request::Change>,
 }
 /// Nested message and enum types in `ChangeLinkRequest`.
@@ -15052,7 +18972,10 @@ pub struct LinkAddress {
     pub servers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Addresses that replace the advertised ones, by the id of the server.
     #[prost(map = "string, string", tag = "2")]
-    pub routes: ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub routes: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     #[prost(bool, tag = "3")]
     pub is_plaintext: bool,
     /// For each server; 0 = no limit.
@@ -15526,7 +19449,10 @@ pub struct PositionsResponse {
     /// For each asked stream that is an output of one of the `groups`. They were read after the groups, so each message
     /// that was committed together with a position lies before them. A stream is missing if a leader did not answer.
     #[prost(map = "string, message", tag = "4")]
-    pub output_ends: ::std::collections::HashMap<::prost::alloc::string::String, CopiedStreamEnds>,
+    pub output_ends: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        CopiedStreamEnds,
+    >,
     /// Why some positions are missing. Empty if none is.
     #[prost(string, tag = "5")]
     pub failure: ::prost::alloc::string::String,
@@ -15556,7 +19482,10 @@ pub struct CopiedReplays {
     pub in_step: ::prost::alloc::vec::Vec<u32>,
     /// By stream of the queue. No replay in `states` has published a message beyond these.
     #[prost(map = "string, message", tag = "8")]
-    pub ends: ::std::collections::HashMap<::prost::alloc::string::String, CopiedStreamEnds>,
+    pub ends: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        CopiedStreamEnds,
+    >,
 }
 /// Where the messages of a stream end.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -15583,7 +19512,10 @@ pub struct GroupPositions {
     pub has_members: bool,
     /// Only for a queue.
     #[prost(map = "string, string", tag = "7")]
-    pub settings: ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub settings: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     #[prost(bool, tag = "8")]
     pub is_share_group: bool,
     #[prost(bool, tag = "9")]
@@ -16075,9 +20007,15 @@ impl LinkReadiness {
 }
 /// Generated client implementations.
 pub mod links_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     #[derive(Debug, Clone)]
     pub struct LinksClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -16108,16 +20046,22 @@ pub mod links_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> LinksClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> LinksClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             LinksClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -16156,84 +20100,141 @@ pub mod links_client {
         pub async fn change_link(
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeLinkRequest>,
-        ) -> std::result::Result<tonic::Response<super::ChangeLinkResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeLinkResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Links/ChangeLink");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Links/ChangeLink",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Links", "ChangeLink"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Links", "ChangeLink"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn link_status(
             &mut self,
             request: impl tonic::IntoRequest<super::LinkStatusRequest>,
-        ) -> std::result::Result<tonic::Response<super::LinkStatusResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::LinkStatusResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Links/LinkStatus");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Links/LinkStatus",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Links", "LinkStatus"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Links", "LinkStatus"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn link_rules(
             &mut self,
             request: impl tonic::IntoRequest<super::LinkRulesRequest>,
-        ) -> std::result::Result<tonic::Response<super::LinkRulesResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::LinkRulesResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Links/LinkRules");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Links/LinkRules",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Links", "LinkRules"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Links", "LinkRules"));
             self.inner.unary(req, path, codec).await
         }
         /// Whether a failover would work now. It changes nothing.
         pub async fn check_links(
             &mut self,
             request: impl tonic::IntoRequest<super::CheckLinksRequest>,
-        ) -> std::result::Result<tonic::Response<super::CheckLinksResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::CheckLinksResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Links/CheckLinks");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Links/CheckLinks",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Links", "CheckLinks"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Links", "CheckLinks"));
             self.inner.unary(req, path, codec).await
         }
         /// For the servers of another cluster, in the source.
         pub async fn describe(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeSourceRequest>,
-        ) -> std::result::Result<tonic::Response<super::SourceDescription>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::SourceDescription>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Links/Describe");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Links/Describe",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Links", "Describe"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Links", "Describe"));
             self.inner.unary(req, path, codec).await
         }
         /// One call carries all partitions of a pair of servers.
         pub async fn copy(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::CopyRequest>,
-        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::CopyPiece>>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::CopyPiece>>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Links/Copy");
             let mut req = request.into_streaming_request();
@@ -16243,15 +20244,25 @@ pub mod links_client {
         pub async fn positions(
             &mut self,
             request: impl tonic::IntoRequest<super::PositionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::PositionsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::PositionsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Links/Positions");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Links/Positions",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Links", "Positions"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Links", "Positions"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn demote(
@@ -16261,32 +20272,55 @@ pub mod links_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Links/Demote");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Links/Demote",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Links", "Demote"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Links", "Demote"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn return_strays(
             &mut self,
             request: impl tonic::IntoRequest<super::ReturnStraysRequest>,
-        ) -> std::result::Result<tonic::Response<super::ChangeLinkResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeLinkResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Links/ReturnStrays");
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Links/ReturnStrays",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Links", "ReturnStrays"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Links", "ReturnStrays"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod links_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with LinksServer.
     #[async_trait]
@@ -16295,27 +20329,44 @@ pub mod links_server {
         async fn change_link(
             &self,
             request: tonic::Request<super::ChangeLinkRequest>,
-        ) -> std::result::Result<tonic::Response<super::ChangeLinkResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeLinkResponse>,
+            tonic::Status,
+        >;
         async fn link_status(
             &self,
             request: tonic::Request<super::LinkStatusRequest>,
-        ) -> std::result::Result<tonic::Response<super::LinkStatusResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::LinkStatusResponse>,
+            tonic::Status,
+        >;
         async fn link_rules(
             &self,
             request: tonic::Request<super::LinkRulesRequest>,
-        ) -> std::result::Result<tonic::Response<super::LinkRulesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::LinkRulesResponse>,
+            tonic::Status,
+        >;
         /// Whether a failover would work now. It changes nothing.
         async fn check_links(
             &self,
             request: tonic::Request<super::CheckLinksRequest>,
-        ) -> std::result::Result<tonic::Response<super::CheckLinksResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CheckLinksResponse>,
+            tonic::Status,
+        >;
         /// For the servers of another cluster, in the source.
         async fn describe(
             &self,
             request: tonic::Request<super::DescribeSourceRequest>,
-        ) -> std::result::Result<tonic::Response<super::SourceDescription>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::SourceDescription>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the Copy method.
-        type CopyStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::CopyPiece, tonic::Status>>
+        type CopyStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::CopyPiece, tonic::Status>,
+            >
             + std::marker::Send
             + 'static;
         /// One call carries all partitions of a pair of servers.
@@ -16326,7 +20377,10 @@ pub mod links_server {
         async fn positions(
             &self,
             request: tonic::Request<super::PositionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::PositionsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::PositionsResponse>,
+            tonic::Status,
+        >;
         async fn demote(
             &self,
             request: tonic::Request<super::DemoteRequest>,
@@ -16334,7 +20388,10 @@ pub mod links_server {
         async fn return_strays(
             &self,
             request: tonic::Request<super::ReturnStraysRequest>,
-        ) -> std::result::Result<tonic::Response<super::ChangeLinkResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeLinkResponse>,
+            tonic::Status,
+        >;
     }
     #[derive(Debug)]
     pub struct LinksServer<T> {
@@ -16357,7 +20414,10 @@ pub mod links_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -16401,7 +20461,10 @@ pub mod links_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -16409,12 +20472,21 @@ pub mod links_server {
                 "/liftbridge.v1.Links/ChangeLink" => {
                     #[allow(non_camel_case_types)]
                     struct ChangeLinkSvc<T: Links>(pub Arc<T>);
-                    impl<T: Links> tonic::server::UnaryService<super::ChangeLinkRequest> for ChangeLinkSvc<T> {
+                    impl<T: Links> tonic::server::UnaryService<super::ChangeLinkRequest>
+                    for ChangeLinkSvc<T> {
                         type Response = super::ChangeLinkResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ChangeLinkRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangeLinkRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Links>::change_link(&inner, request).await };
+                            let fut = async move {
+                                <T as Links>::change_link(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -16427,8 +20499,14 @@ pub mod links_server {
                         let method = ChangeLinkSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -16437,12 +20515,21 @@ pub mod links_server {
                 "/liftbridge.v1.Links/LinkStatus" => {
                     #[allow(non_camel_case_types)]
                     struct LinkStatusSvc<T: Links>(pub Arc<T>);
-                    impl<T: Links> tonic::server::UnaryService<super::LinkStatusRequest> for LinkStatusSvc<T> {
+                    impl<T: Links> tonic::server::UnaryService<super::LinkStatusRequest>
+                    for LinkStatusSvc<T> {
                         type Response = super::LinkStatusResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::LinkStatusRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LinkStatusRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Links>::link_status(&inner, request).await };
+                            let fut = async move {
+                                <T as Links>::link_status(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -16455,8 +20542,14 @@ pub mod links_server {
                         let method = LinkStatusSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -16465,12 +20558,21 @@ pub mod links_server {
                 "/liftbridge.v1.Links/LinkRules" => {
                     #[allow(non_camel_case_types)]
                     struct LinkRulesSvc<T: Links>(pub Arc<T>);
-                    impl<T: Links> tonic::server::UnaryService<super::LinkRulesRequest> for LinkRulesSvc<T> {
+                    impl<T: Links> tonic::server::UnaryService<super::LinkRulesRequest>
+                    for LinkRulesSvc<T> {
                         type Response = super::LinkRulesResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::LinkRulesRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LinkRulesRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Links>::link_rules(&inner, request).await };
+                            let fut = async move {
+                                <T as Links>::link_rules(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -16483,8 +20585,14 @@ pub mod links_server {
                         let method = LinkRulesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -16493,12 +20601,21 @@ pub mod links_server {
                 "/liftbridge.v1.Links/CheckLinks" => {
                     #[allow(non_camel_case_types)]
                     struct CheckLinksSvc<T: Links>(pub Arc<T>);
-                    impl<T: Links> tonic::server::UnaryService<super::CheckLinksRequest> for CheckLinksSvc<T> {
+                    impl<T: Links> tonic::server::UnaryService<super::CheckLinksRequest>
+                    for CheckLinksSvc<T> {
                         type Response = super::CheckLinksResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::CheckLinksRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckLinksRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Links>::check_links(&inner, request).await };
+                            let fut = async move {
+                                <T as Links>::check_links(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -16511,8 +20628,14 @@ pub mod links_server {
                         let method = CheckLinksSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -16521,12 +20644,23 @@ pub mod links_server {
                 "/liftbridge.v1.Links/Describe" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeSvc<T: Links>(pub Arc<T>);
-                    impl<T: Links> tonic::server::UnaryService<super::DescribeSourceRequest> for DescribeSvc<T> {
+                    impl<
+                        T: Links,
+                    > tonic::server::UnaryService<super::DescribeSourceRequest>
+                    for DescribeSvc<T> {
                         type Response = super::SourceDescription;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::DescribeSourceRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeSourceRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Links>::describe(&inner, request).await };
+                            let fut = async move {
+                                <T as Links>::describe(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -16539,8 +20673,14 @@ pub mod links_server {
                         let method = DescribeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -16549,16 +20689,22 @@ pub mod links_server {
                 "/liftbridge.v1.Links/Copy" => {
                     #[allow(non_camel_case_types)]
                     struct CopySvc<T: Links>(pub Arc<T>);
-                    impl<T: Links> tonic::server::StreamingService<super::CopyRequest> for CopySvc<T> {
+                    impl<T: Links> tonic::server::StreamingService<super::CopyRequest>
+                    for CopySvc<T> {
                         type Response = super::CopyPiece;
                         type ResponseStream = T::CopyStream;
-                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<tonic::Streaming<super::CopyRequest>>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Links>::copy(&inner, request).await };
+                            let fut = async move {
+                                <T as Links>::copy(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -16571,8 +20717,14 @@ pub mod links_server {
                         let method = CopySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
@@ -16581,12 +20733,21 @@ pub mod links_server {
                 "/liftbridge.v1.Links/Positions" => {
                     #[allow(non_camel_case_types)]
                     struct PositionsSvc<T: Links>(pub Arc<T>);
-                    impl<T: Links> tonic::server::UnaryService<super::PositionsRequest> for PositionsSvc<T> {
+                    impl<T: Links> tonic::server::UnaryService<super::PositionsRequest>
+                    for PositionsSvc<T> {
                         type Response = super::PositionsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::PositionsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PositionsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Links>::positions(&inner, request).await };
+                            let fut = async move {
+                                <T as Links>::positions(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -16599,8 +20760,14 @@ pub mod links_server {
                         let method = PositionsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -16609,12 +20776,21 @@ pub mod links_server {
                 "/liftbridge.v1.Links/Demote" => {
                     #[allow(non_camel_case_types)]
                     struct DemoteSvc<T: Links>(pub Arc<T>);
-                    impl<T: Links> tonic::server::UnaryService<super::DemoteRequest> for DemoteSvc<T> {
+                    impl<T: Links> tonic::server::UnaryService<super::DemoteRequest>
+                    for DemoteSvc<T> {
                         type Response = super::DemoteResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::DemoteRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DemoteRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Links>::demote(&inner, request).await };
+                            let fut = async move {
+                                <T as Links>::demote(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -16627,8 +20803,14 @@ pub mod links_server {
                         let method = DemoteSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -16637,12 +20819,23 @@ pub mod links_server {
                 "/liftbridge.v1.Links/ReturnStrays" => {
                     #[allow(non_camel_case_types)]
                     struct ReturnStraysSvc<T: Links>(pub Arc<T>);
-                    impl<T: Links> tonic::server::UnaryService<super::ReturnStraysRequest> for ReturnStraysSvc<T> {
+                    impl<
+                        T: Links,
+                    > tonic::server::UnaryService<super::ReturnStraysRequest>
+                    for ReturnStraysSvc<T> {
                         type Response = super::ChangeLinkResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ReturnStraysRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReturnStraysRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Links>::return_strays(&inner, request).await };
+                            let fut = async move {
+                                <T as Links>::return_strays(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -16655,20 +20848,38 @@ pub mod links_server {
                         let method = ReturnStraysSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }

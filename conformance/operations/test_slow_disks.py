@@ -8,7 +8,6 @@ from pathlib import Path
 import httpx
 import pytest
 from confluent_kafka import Producer
-
 from load import Load, create_replicated, partitions
 from server import DEADLINE, PLAIN_HTTP, run, wait_until
 
@@ -70,9 +69,14 @@ def check_named(name, sick, well, trouble):
     wait_until(lambda: readiness(sick).status_code == 503, "a server that is not ready")
     assert f"the disk of the data directory {trouble}" in readiness(sick).text
     assert f"the disk {trouble}" in sick.logged()
-    health = well.try_admin("cluster", "health")
-    assert health.returncode != 0
-    assert any("disk" in line and f"`{name}`" in line for line in (health.stdout + health.stderr).splitlines()), health
+
+    def is_named_by_health():
+        health = well.try_admin("cluster", "health")
+        lines = (health.stdout + health.stderr).splitlines()
+        return health.returncode != 0 and any("disk" in line and f"`{name}`" in line for line in lines)
+
+    # A hung controller is fenced before its successor has confirmed the report about the disk.
+    wait_until(is_named_by_health, "a health check that names the disk")
 
 
 @pytest.mark.parametrize("role", ["member", "controller"])

@@ -83,6 +83,16 @@ impl Controller {
         self.sessions.on_heartbeat(now, beat, &state.brokers)
     }
 
+    /// Extends all sessions by a time in which this server could accept no heartbeat.
+    pub(crate) fn extend_sessions(&mut self, time: Duration) {
+        self.sessions.extend(time);
+    }
+
+    /// Notes that a server takes part in this controller's term.
+    pub(crate) fn on_raft_message(&mut self, from: &BrokerId) {
+        self.sessions.on_raft_message(from);
+    }
+
     /// The duties that are due now. `own` is this server. `has_caught_up` tells whether a server has nearly all
     /// committed entries.
     pub(crate) fn due(

@@ -356,9 +356,11 @@ impl Shared {
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
                 first => first.ok(),
             };
-            if self.work(node, started.elapsed(), first.into_iter().chain(requests.try_iter()))? {
+            let now = started.elapsed();
+            if self.work(node, now, first.into_iter().chain(requests.try_iter()))? {
                 return Ok(());
             }
+            node.note_work(started.elapsed().saturating_sub(now));
         }
     }
 

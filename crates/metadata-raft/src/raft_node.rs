@@ -10,6 +10,7 @@
 mod applying;
 mod comparing;
 mod controlling;
+mod election_pace;
 mod feature_level;
 mod peers;
 mod renewing;
@@ -38,6 +39,7 @@ use crate::raft_status::RaftStatus;
 use crate::raft_storage::{InstallSnapshotError, OpenMetadataError, REJOIN, RaftStorage};
 
 use controlling::PendingJoin;
+use election_pace::ElectionPace;
 use feature_level::SnapshotLevels;
 
 /// The most bytes of entries in one message, and of committed entries in one step.
@@ -169,6 +171,7 @@ pub(crate) struct RaftNode {
     /// The current time, counted from any fixed moment, and the time of the latest tick.
     now: Duration,
     ticked: Duration,
+    election_pace: ElectionPace,
     /// The broker that sent messages under each raft id. Needed as long as the committed state does not know the raft
     /// id.
     introduced: BTreeMap<u64, BrokerId>,
@@ -232,6 +235,7 @@ impl RaftNode {
             renewal: None,
             now: Duration::ZERO,
             ticked: Duration::ZERO,
+            election_pace: ElectionPace::default(),
             introduced: BTreeMap::new(),
             digests,
             contacts: BTreeMap::new(),

@@ -3,7 +3,7 @@
 //! This is a pure part of the controller. The caller passes in the time, counted from any fixed moment. A new
 //! controller does not know which heartbeats its predecessor received, so it starts every session anew. There is one
 //! exception: the predecessor's own broker was already silent when this controller was elected, so its session ends
-//! after [`CONTROLLER_LEASE`].
+//! after [`CONTROLLER_LEASE`], unless it follows this controller by then.
 //!
 //! The answer to a heartbeat is a promise: the broker keeps its leaderships for one session timeout, counted from
 //! when it sent the heartbeat. So a broker that is about to be fenced gets no such answer. A broker is fenced only
@@ -23,6 +23,8 @@ use crate::state::{Broker, Brokers, Disk};
 /// The longest session. It limits how long a partition can wait for a new leader, whatever timeout a broker
 /// registers.
 pub const SESSION_TIMEOUT_MAX: Duration = Duration::from_mins(5);
+/// A session that was extended by this much gets no further extension. So a slow controller still fences dead brokers.
+const EXTENSION_MAX: Duration = Duration::from_secs(6);
 
 /// A heartbeat of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,12 +60,16 @@ pub(crate) struct Sessions {
     heard: BTreeMap<BrokerId, Heard>,
     /// The brokers that are about to be fenced.
     fencing: BTreeSet<BrokerId>,
+    /// The previous controller, as long as nothing was heard of it.
+    silent_predecessor: Option<BrokerId>,
 }
 
 #[derive(Debug)]
 struct Heard {
     incarnation: BrokerIncarnation,
     last: Duration,
+    /// For how long since then this server could accept no heartbeat.
+    extension: Duration,
     /// How much metadata it has applied, as reported since it was fenced. `None` if it has reported nothing since. A
     /// heartbeat from before does not bring back a broker that announced its shutdown.
     applied: Option<LogIndex>,
@@ -72,21 +78,38 @@ struct Heard {
     needed: Option<LogIndex>,
 }
 
+impl Heard {
+    fn new(incarnation: BrokerIncarnation, now: Duration) -> Self {
+        Self { incarnation, last: now, extension: Duration::ZERO, applied: None, needed: None }
+    }
+}
+
 impl Sessions {
     /// Creates an empty set of sessions.
     pub(crate) fn new(timeout: Duration) -> Self {
-        Self { timeout, heard: BTreeMap::new(), fencing: BTreeSet::new() }
+        Self { timeout, heard: BTreeMap::new(), fencing: BTreeSet::new(), silent_predecessor: None }
     }
 
     /// Starts every session anew, because this server has become the controller after `predecessor`.
     pub(crate) fn begin(&mut self, now: Duration, brokers: &Brokers, predecessor: Option<&BrokerId>) {
         self.heard.clear();
         self.fencing.clear();
+        self.silent_predecessor = predecessor.cloned();
         for (id, broker) in brokers.iter() {
-            let head_start = self.timeout_of(broker).saturating_sub(CONTROLLER_LEASE);
-            let last = if predecessor == Some(id) { now.saturating_sub(head_start) } else { now };
-            self.heard.insert(id.clone(), Heard { incarnation: broker.incarnation, last, applied: None, needed: None });
+            self.heard.insert(id.clone(), Heard::new(broker.incarnation, now));
         }
+    }
+
+    /// Extends all sessions. Otherwise a slow controller would blame the brokers, and make more work for all.
+    pub(crate) fn extend(&mut self, time: Duration) {
+        for heard in self.heard.values_mut().filter(|heard| heard.extension < EXTENSION_MAX) {
+            heard.extension = heard.extension.saturating_add(time);
+        }
+    }
+
+    /// Gives the previous controller a whole session if it was only slow.
+    pub(crate) fn on_raft_message(&mut self, from: &BrokerId) {
+        self.silent_predecessor.take_if(|id| id == from);
     }
 
     /// Records a heartbeat and returns the answer.
@@ -100,10 +123,11 @@ impl Sessions {
                 Some(_) => HeartbeatAnswer::Superseded,
             };
         };
+        self.silent_predecessor.take_if(|predecessor| predecessor == id);
         let applied = broker.fenced.then_some(beat.applied);
         let before = self.heard.get(id).filter(|before| before.incarnation == *incarnation);
         let needed = before.and_then(|before| before.needed);
-        let heard = Heard { incarnation: *incarnation, last: now, applied, needed };
+        let heard = Heard { applied, needed, ..Heard::new(*incarnation, now) };
         self.heard.insert(id.clone(), heard);
         match broker.fenced || self.fencing.contains(id) {
             true => HeartbeatAnswer::Fenced,
@@ -116,21 +140,21 @@ impl Sessions {
     /// led since. Every command proposed by an earlier call must be applied or lost by now.
     pub(crate) fn due(&mut self, now: Duration, applied: LogIndex, brokers: &Brokers) -> Vec<Command> {
         self.heard.retain(|id, _| brokers.get(id).is_some());
+        self.silent_predecessor.take_if(|id| brokers.get(id).is_none());
         self.fencing.clear();
         let mut commands = Vec::new();
         for (id, broker) in brokers.iter() {
-            let timeout = self.timeout_of(broker);
-            let heard = self.heard.entry(id.clone()).or_insert(Heard {
-                incarnation: broker.incarnation,
-                last: now,
-                applied: None,
-                needed: None,
-            });
+            let mut timeout = self.timeout_of(broker);
+            let heard = self.heard.entry(id.clone()).or_insert(Heard::new(broker.incarnation, now));
             if heard.incarnation != broker.incarnation {
-                *heard = Heard { incarnation: broker.incarnation, last: now, applied: None, needed: None };
+                *heard = Heard::new(broker.incarnation, now);
+                self.silent_predecessor.take_if(|predecessor| predecessor == id);
+            }
+            if self.silent_predecessor.as_ref() == Some(id) {
+                timeout = timeout.min(CONTROLLER_LEASE);
             }
             let life = BrokerLife { id: id.clone(), incarnation: broker.incarnation };
-            let is_silent = now.saturating_sub(heard.last) >= timeout;
+            let is_silent = now.saturating_sub(heard.last) >= timeout.saturating_add(heard.extension);
             heard.needed = broker.fenced.then(|| heard.needed.unwrap_or(applied));
             let knows_itself = heard.needed.is_some_and(|needed| heard.applied >= Some(needed));
             if !broker.fenced && is_silent {

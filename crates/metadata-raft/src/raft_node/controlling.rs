@@ -213,7 +213,7 @@ impl RaftNode {
     }
 
     /// Whether most voters were heard from so recently that they cannot have elected another leader.
-    fn is_in_contact(&self) -> bool {
+    pub(super) fn is_in_contact(&self) -> bool {
         let recent = self.now.saturating_sub(SURE_FOR);
         let voters = &self.raw.store().membership().voters;
         let heard = voters

@@ -30,6 +30,11 @@ impl RaftNode {
 
     /// Sets the current time. Runs the ticks that are due, and the controller's duties.
     pub(crate) fn advance_to(&mut self, now: Duration) -> Result<(), NodeFailure> {
+        if self.controls {
+            // Heartbeats wait while this thread is held up, and are refused while the voters are silent.
+            let listened = if self.is_in_contact() { TICK * TICKS_AT_ONCE_MAX } else { Duration::ZERO };
+            self.controller.extend_sessions(now.saturating_sub(self.now).saturating_sub(listened));
+        }
         self.now = self.now.max(now);
         if !self.needs_ticks() {
             self.ticked = self.now;
@@ -45,6 +50,10 @@ impl RaftNode {
             ticks += 1;
             // While entries wait for room on the medium, raft must get no input.
             if self.unstored.is_none() {
+                if !self.election_pace.tick() {
+                    // Raft has one tick for elections and heartbeats, and the heartbeats must keep their pace.
+                    self.raw.raft.election_elapsed = self.raw.raft.election_elapsed.saturating_sub(1);
+                }
                 self.raw.tick();
                 self.set_election_timeout();
             }
@@ -54,6 +63,11 @@ impl RaftNode {
             self.do_duties()?;
         }
         Ok(())
+    }
+
+    /// Notes how long the caller's last round of work took. The peers may be just as slow.
+    pub(crate) fn note_work(&mut self, duration: Duration) {
+        self.election_pace.on_work(duration);
     }
 
     /// Accepts a message from the server of broker `from`. Invalid messages are dropped, as the network may drop
@@ -75,7 +89,13 @@ impl RaftNode {
         if self.broker_of(message.from).is_none() {
             self.introduced.insert(message.from, from.clone());
         }
-        self.contacts.insert(message.from, self.now);
+        // Other messages, such as a pre-vote, can come from a server that no longer follows this one.
+        let is_response =
+            matches!(message.get_msg_type(), MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse);
+        if is_response && message.term == self.raw.raft.term {
+            self.contacts.insert(message.from, self.now);
+            self.controller.on_raft_message(from);
+        }
         self.maybe_finish_snapshot(&message);
         self.check_memory(&message)?;
         self.check_agreement(from, &message, stamp)?;

@@ -9,8 +9,10 @@ use crate::admission::JoinRefusal;
 use crate::call_reply::JoinAnswer;
 use crate::command::{Command, RemoveBroker, ReplicaCount};
 use crate::digest::DigestHistory;
+use crate::log_index::LogIndex;
 use crate::raft_status::Part;
 use crate::raft_storage::{LOG_DIRECTORY, SNAPSHOT_DIRECTORY};
+use crate::sessions::Sessions;
 use crate::test_commands::*;
 
 fn seconds(count: u64) -> Duration {
@@ -91,6 +93,65 @@ fn a_silent_broker_is_fenced_within_the_session_timeout_and_unfenced_when_it_is_
     world.cut.clear();
     world.run_until("it is back", |world| world.is_settled(3));
     assert_eq!(world.controller(), Some(controller), "a server that comes back does not disturb the controller");
+}
+
+#[test]
+fn a_pause_of_all_servers_fences_none() {
+    let mut world = World::of(4, 3);
+    world.run_for(seconds(1));
+    let before = world.node(1).unwrap().applied();
+    world.now += seconds(5);
+    world.run_for(seconds(5));
+    assert_eq!(world.node(1).unwrap().applied(), before);
+}
+
+#[test]
+fn a_server_that_was_slow_waits_longer_for_the_others() {
+    let mut world = World::of(4, 3);
+    world.run_for(seconds(1));
+    let before = world.node(1).unwrap().applied();
+    for server in world.servers.values_mut() {
+        server.node.as_mut().unwrap().note_work(seconds(2));
+    }
+    world.part(&[world.controller().unwrap()]);
+    world.run_for(seconds(3));
+    world.cut.clear();
+    world.run_for(seconds(5));
+    assert_eq!(world.node(1).unwrap().applied(), before, "nobody is elected or fenced");
+}
+
+#[test]
+fn a_patient_controller_does_not_take_an_election_for_contact() {
+    let mut world = World::of(4, 2);
+    let controller = world.controller().unwrap();
+    world.servers.get_mut(&controller).unwrap().node.as_mut().unwrap().note_work(seconds(2));
+    world.cut.insert((controller, 3 - controller));
+    world.run_for(seconds(1));
+    for _ in 0..300 {
+        world.step();
+        assert!(!world.node(controller).unwrap().is_in_contact());
+    }
+}
+
+#[test]
+fn a_controller_that_was_only_slow_is_not_fenced_by_its_successor() {
+    let brokers = World::of(4, 3).state_of(1).brokers;
+    let mut sessions = Sessions::new(seconds(2));
+    sessions.begin(seconds(10), &brokers, Some(&broker("1")));
+    sessions.on_raft_message(&broker("1"));
+    assert_eq!(sessions.due(seconds(11), LogIndex::default(), &brokers), []);
+}
+
+#[test]
+fn a_controller_that_is_slow_all_the_time_still_fences() {
+    let brokers = World::of(4, 3).state_of(1).brokers;
+    let mut sessions = Sessions::new(seconds(2));
+    sessions.begin(seconds(0), &brokers, None);
+    let fenced_at = (1..20).find(|second| {
+        sessions.extend(seconds(1));
+        !sessions.due(seconds(*second), LogIndex::default(), &brokers).is_empty()
+    });
+    assert_eq!(fenced_at, Some(8));
 }
 
 #[test]

@@ -24,6 +24,7 @@ pub(crate) struct FileId {
 pub(crate) struct DiskSpace {
     pub(crate) size_bytes: u64,
     pub(crate) free_bytes: u64,
+    pub(crate) used_bytes: u64,
     /// `None` if the file system has no fixed number of inodes.
     pub(crate) free_files: Option<u64>,
 }

@@ -69,6 +69,12 @@ pub trait Volume: Send + Sync + fmt::Debug {
         None
     }
 
+    /// How many bytes all files on the medium take. Reserved space is neither used nor free. `None` if the medium
+    /// cannot tell.
+    fn used_bytes(&self) -> Option<u64> {
+        Some(self.size_bytes()?.saturating_sub(self.free_bytes()?))
+    }
+
     /// How many files can still be created. `None` if the medium has no limit or cannot tell.
     fn free_files(&self) -> Option<u64> {
         None

@@ -52,6 +52,10 @@ impl Volume for Watched<dyn Volume> {
         self.inner.size_bytes()
     }
 
+    fn used_bytes(&self) -> Option<u64> {
+        self.inner.used_bytes()
+    }
+
     fn free_files(&self) -> Option<u64> {
         self.inner.free_files()
     }

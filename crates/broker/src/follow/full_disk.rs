@@ -62,11 +62,13 @@ pub(crate) async fn make_way_when_full(node: Weak<Node>) {
 /// block this call.
 fn measure_space(replicas: &LocalReplicas) -> Option<String> {
     let full_disk = replicas.host.full_disk();
-    let figures = replicas.volume.size_bytes().filter(|size| *size > 0).zip(replicas.volume.free_bytes());
+    let figures = replicas.volume.used_bytes().zip(replicas.volume.free_bytes());
+    // Without the reserved space, the used share is the one that `df` shows.
+    let space =
+        figures.map(|(used_bytes, free)| DiskSpace { capacity_bytes: used_bytes.saturating_add(free), used_bytes });
     let mut report = replicas.member.disk.report.lock();
     report.is_full = full_disk.is_some();
-    report.space =
-        figures.map(|(size, free)| DiskSpace { capacity_bytes: size, used_bytes: size.saturating_sub(free) });
+    report.space = space.filter(|space| space.capacity_bytes > 0);
     full_disk
 }
 

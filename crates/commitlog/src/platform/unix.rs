@@ -48,6 +48,7 @@ pub(crate) fn disk_space(path: &Path) -> io::Result<DiskSpace> {
     Ok(DiskSpace {
         size_bytes: counts.f_blocks.saturating_mul(counts.f_frsize),
         free_bytes: counts.f_bavail.saturating_mul(counts.f_frsize),
+        used_bytes: counts.f_blocks.saturating_sub(counts.f_bfree).saturating_mul(counts.f_frsize),
         // File systems without a fixed number of inodes report 0.
         free_files: (counts.f_files > 0).then_some(counts.f_favail),
     })

@@ -105,6 +105,10 @@ impl Volume for DiskVolume {
         Some(self.medium()?.size_bytes)
     }
 
+    fn used_bytes(&self) -> Option<u64> {
+        Some(self.medium()?.used_bytes)
+    }
+
     fn free_files(&self) -> Option<u64> {
         self.medium()?.free_files
     }

@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::output::table;
 
 const UNKNOWN: &str = "unknown";
-const WATCH_ADVICE: &str = "`liftbridge-admin cluster moves list` shows their progress";
+const WATCH_ADVICE: &str = "`liftbridge-admin cluster moves list` shows the progress";
 
 /// What a command has done with the moves that it prints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,15 +87,20 @@ impl PlanView {
     }
 
     fn summary(&self) -> String {
-        let size = self.bytes.map(|bytes| format!("{} to copy, ", readable_size(bytes))).unwrap_or_default();
+        let size = self.bytes.map(|bytes| format!("{} to copy, ", with_unit(bytes))).unwrap_or_default();
         match (self.outcome, self.count()) {
             (Outcome::Cancelled | Outcome::WouldBeCancelled, 0) => "no move to cancel".to_owned(),
+            (Outcome::Cancelled, 1) => "1 move is cancelled".to_owned(),
+            (Outcome::WouldBeCancelled, 1) => "1 move would be cancelled".to_owned(),
             (Outcome::Cancelled, count) => format!("{count} moves are cancelled"),
             (Outcome::WouldBeCancelled, count) => format!("{count} moves would be cancelled"),
             (_, 0) => match self.under_way {
                 None | Some(0) => "nothing to move".to_owned(),
+                Some(1) => format!("no new move, and 1 move is under way: {WATCH_ADVICE}"),
                 Some(count) => format!("no new move, and {count} moves are under way: {WATCH_ADVICE}"),
             },
+            (Outcome::WouldMove, 1) => format!("{size}1 partition would move"),
+            (Outcome::Started, 1) => format!("{size}1 partition moves: {WATCH_ADVICE}"),
             (Outcome::WouldMove, count) => format!("{size}{count} partitions would move"),
             (Outcome::Started, count) => format!("{size}{count} partitions move: {WATCH_ADVICE}"),
         }
@@ -126,19 +131,25 @@ impl MoveView {
 pub(crate) fn progress_text(report: &MovesReport) -> String {
     let parts = [
         Some(format!("{} running and {} queued moves", report.running_count, report.queued_count)),
-        report.bytes_left.map(|bytes| format!("{} to copy", readable_size(bytes))),
-        report.bytes_per_second.map(|rate| format!("{}/s", readable_size(rate))),
+        report.bytes_left.map(|bytes| format!("{} to copy", with_unit(bytes))),
+        report.bytes_per_second.map(|rate| format!("{}/s", with_unit(rate))),
         report.time_left.map(|time| format!("about {} left", time_text(Some(whole_seconds(time))))),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
 pub(crate) fn limit_text(bytes_per_second: Option<u64>) -> String {
-    bytes_per_second.map_or_else(|| "none".to_owned(), |rate| format!("{}/s for each server", readable_size(rate)))
+    bytes_per_second.map_or_else(|| "none".to_owned(), |rate| format!("{}/s for each server", with_unit(rate)))
 }
 
 pub(crate) fn size_text(bytes: Option<u64>) -> String {
-    bytes.map_or_else(|| UNKNOWN.to_owned(), readable_size)
+    bytes.map_or_else(|| UNKNOWN.to_owned(), with_unit)
+}
+
+/// A bare number could be taken for a count of messages.
+fn with_unit(bytes: u64) -> String {
+    let text = readable_size(bytes);
+    if text.ends_with('B') { text } else { text + "B" }
 }
 
 pub(crate) fn time_text(seconds: Option<u64>) -> String {

@@ -25,7 +25,8 @@ pub(super) async fn elect_leaders(
     request: elect_leaders::Request,
     _version: i16,
 ) -> elect_leaders::Response {
-    let (broker, is_for_all) = (client.broker_within(request.timeout_ms), request.topic_partitions.is_none());
+    let broker = client.broker_within(request.timeout_ms);
+    let is_for_all = request.topic_partitions.is_none();
     let all = || {
         let streams = client.listed_topics().unwrap_or_default().into_iter();
         streams
@@ -52,7 +53,9 @@ pub(super) async fn elect_leaders(
 }
 
 async fn elect(client: &Client, broker: &Broker, place: (&str, i32), election_type: i8) -> Result<(), Failure> {
-    let (agreed, stream, partition) = (partition_of(client, place)?, place.0.to_owned(), place.1);
+    let agreed = partition_of(client, place)?;
+    let stream = place.0.to_owned();
+    let partition = place.1;
     let preferred = agreed.staying().next();
     if agreed.leader.is_some() && (election_type == UNCLEAN || agreed.leader.as_ref() == preferred) {
         return Err(ErrorCode::ELECTION_NOT_NEEDED.into());

@@ -179,13 +179,13 @@ async fn resize(client: &Client, broker: &Broker, plan: &ReassignableTopic) -> R
             .filter_map(|it| Some((it.partition_index, u32::try_from(it.replicas.as_ref()?.len()).ok()?))),
     );
     let Some(&count) = counts.values().find(|count| **count != stream.replica_count) else { return Ok(()) };
+    for numbers in plan.partitions.iter().filter_map(|it| it.replicas.as_ref()) {
+        client.nodes().ids(numbers)?;
+    }
     if !stream.numbered_partitions().all(|(id, _)| counts.get(&id.to_wire()) == Some(&count)) {
         let text = "the replication factor belongs to the whole topic: to change it, give every partition of the \
                     topic the same number of replicas in one request";
         return Err(Failure::new(ErrorCode::INVALID_REPLICATION_FACTOR, text));
-    }
-    for numbers in plan.partitions.iter().filter_map(|it| it.replicas.as_ref()) {
-        client.nodes().ids(numbers)?;
     }
     move_replicas(client, broker, ReplicaChange::OfStream { stream: plan.name.clone(), count }).await
 }

@@ -27,12 +27,12 @@ class Racks:
         """Starts new or stopped servers in this order, and waits until the cluster counts on them."""
         for name in names:
             if name not in self.servers:
-                self._prepare(name)
+                self.prepare(name)
             self.servers[name].start()
             self.running.append(name)
         self._wait_for_state(names, "live")
 
-    def _prepare(self, name: str) -> None:
+    def prepare(self, name: str) -> None:
         server = self.new_server(name, self.settings | {"clustering.server.id": name, "clustering.rack": name[0]})
         self.servers[name] = server
         self.peers[name] = server.reserve_address()

@@ -220,6 +220,7 @@ def test_cancelled_moves_leave_the_old_replicas(filled, background):
     assert one["partition"] == 1
     assert "2 moves are cancelled" in rest.stdout and "`c1` stays drained" in rest.stderr
     check_goal_missed(drain)
+    assert "the drained server `c1` keeps 3" in server.shown("cluster", "balancing", "status")["waits_for"]
     assert filled.placement() == before
 
     assert len(server.shown("cluster", "drain", "c1")["moves"]) == 3
@@ -228,6 +229,32 @@ def test_cancelled_moves_leave_the_old_replicas(filled, background):
     assert filled.placement() == before
     assert server.admin("cluster", "moves", "cancel", "orders") == b"no move to cancel\n"
     assert "no stream" in server.try_admin("cluster", "moves", "cancel", "nothing").stderr
+
+
+def test_replicas_that_would_fill_a_disk_are_refused(new_racks, cleanup):
+    racks = new_racks("a1", settings=NO_CURSORS)
+    racks.prepare("b1")
+    data = racks.servers["b1"].directory / "data"
+    data.mkdir()
+    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=64m", "tmpfs", data], check=False).returncode:
+        pytest.skip("needs the right to mount a file system")
+    cleanup.callback(subprocess.run, ["umount", "--lazy", data], check=True)
+    racks.a.admin("streams", "create", "orders", "--partitions", "3", "--compression", "none")
+    lines = racks.a.directory / "lines"
+    lines.write_text(("x" * (MIB // 4) + "\n") * 96)
+    for partition in "012":
+        racks.a.admin("publish", "orders", "--file", lines, "--partition", partition)
+    racks.start("b1")
+
+    racks.a.admin("partitions", "assign", "orders", "0", "b1", "--throttle", CRAWL)
+    racks.a.admin("partitions", "assign", "orders", "1", "b1")
+    third = ["partitions", "assign", "orders", "2", "b1"]
+    wait_until(lambda: racks.a.try_admin(*third, "--dry-run").returncode, "the first report about the disk")
+
+    assert "on `b1` need 73 MiB" in racks.a.try_admin(*third).stderr
+    racks.a.admin("cluster", "moves", "cancel", "--all")
+    assert "on `b1` need 73 MiB" in racks.a.try_admin("streams", "alter", "orders", "--replication-factor", "2").stderr
+    assert racks.placement() == [{"a1"}] * 3
 
 
 def test_an_assignment_waits_for_no_other_move(filled):

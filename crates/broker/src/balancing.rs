@@ -77,14 +77,21 @@ async fn act(broker: &Broker, roles: &Roles) -> Result<(), MoveReplicasError> {
     }
     let Some(due) = node.balancing.healing.lock().take_due_plan() else { return Ok(()) };
     if due.goal == Goal::MissingReplicas {
-        let can_add = node.member.metadata.state().can_add_replicas();
-        return if can_add { carry_out(broker, due).await } else { Ok(()) };
+        return add_missing_replicas(broker).await;
     }
     // Two releases can have the same feature level, so only the servers themselves can tell.
     if broker.admin().describe_servers(&Authorized::internal(())).await.state() != UpgradeState::Finalized {
-        return wait_for_upgrade(broker).await;
+        wait_for_upgrade(broker).await?;
+        return add_missing_replicas(broker).await;
     }
     carry_out(broker, due).await
+}
+
+async fn add_missing_replicas(broker: &Broker) -> Result<(), MoveReplicasError> {
+    if !broker.node.member.metadata.state().can_add_replicas() {
+        return Ok(());
+    }
+    carry_out(broker, DuePlan { goal: Goal::MissingReplicas, dead: BTreeSet::new() }).await
 }
 
 async fn wait_for_upgrade(broker: &Broker) -> Result<(), MoveReplicasError> {

@@ -36,7 +36,7 @@ pub struct BalancingChange {
 pub struct BalancingStatus {
     /// The settings in effect.
     pub settings: BalancingSettings,
-    /// Why automatic balancing does nothing now.
+    /// Why automatic balancing does nothing now, or which server keeps replicas that should leave it.
     pub waits_for: Option<String>,
     /// What costs safety in the present placement.
     pub troubles: Vec<PlacementTrouble>,

@@ -135,7 +135,7 @@ failures! {
         Lookup => NOT_LEADER_OR_FOLLOWER, NotCommitted => OFFSET_OUT_OF_RANGE, NotDecided => OFFSET_OUT_OF_RANGE,
         Mirror => POLICY_VIOLATION,
     }
-    MoveReplicasError { NoServer | NamedTwice | Minimum | Refused => INVALID_REPLICA_ASSIGNMENT, }
+    MoveReplicasError { NoServer | NamedTwice | Minimum | NoSpace | Refused => INVALID_REPLICA_ASSIGNMENT, }
     OperationError { Level | Invalid => INVALID_CONFIG, Metadata => REQUEST_TIMED_OUT, }
     PreferLeaderError { NoReplica => PREFERRED_LEADER_NOT_AVAILABLE, }
     ElectLeaderError {

@@ -18,8 +18,6 @@ const SLOW_CONFIRMATION: Duration = Duration::from_secs(4);
 const HUNG_CONFIRMATION: Duration = Duration::from_secs(1);
 /// How long the last report of a fenced broker counts.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(3);
-/// A change of the space is committed when it reaches this share of the capacity.
-const SPACE_STEP_PERCENT: u64 = 2;
 /// The shortest time between two entries that only change the space of a disk.
 const SPACE_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -71,7 +69,7 @@ impl DiskReports {
     pub(crate) fn due(&mut self, now: Duration, brokers: &Brokers) -> Vec<Command> {
         self.reports.retain(|id, report| brokers.get(id).is_some_and(|broker| report.is_current(now, broker)));
         let counts = self.speed_counts(brokers);
-        // With mostly slow disks each entry stalls the controller, and may cause an election.
+        // With mostly slow disks each entry stalls the controller, and publishes wait for its answers.
         let are_entries_cheap = counts.normal > counts.slow + counts.hung;
         let mut commands = Vec::new();
         for (id, report) in &mut self.reports {
@@ -132,7 +130,7 @@ pub(crate) fn is_from_hung_disk(beat: &Heartbeat, brokers: &Brokers) -> bool {
 /// Whether the space has changed enough for an entry.
 fn is_step(before: Option<DiskSpace>, after: Option<DiskSpace>) -> bool {
     let Some((before, after)) = before.zip(after) else { return before != after };
-    let step = (after.capacity_bytes / 100 * SPACE_STEP_PERCENT).max(1);
+    let step = (after.capacity_bytes / 100 * u64::from(DiskSpace::STEP_PERCENT)).max(1);
     before.used_bytes.abs_diff(after.used_bytes) >= step || before.capacity_bytes.abs_diff(after.capacity_bytes) >= step
 }
 

@@ -103,7 +103,10 @@ pub use log_index::LogIndex;
 pub use member_file::{NoteJoinedError, Presence, metadata_presence, note_joined};
 pub use metadata::{Metadata, MetadataOptions, PROPOSALS_WAITING_MAX, Recovery};
 pub use node_id::{DirectoryId, RaftId};
-pub use planner::{Breaches, Goal, PartitionSizes, PlanOptions, VoterSettings, plan};
+pub use planner::{
+    Breaches, Goal, PartitionSizes, PlanOptions, SpaceShortage, VoterSettings, plan, postpone_moves_without_room,
+    space_shortage,
+};
 pub use proposal::{ProposalOutcome, ProposalReply, ProposeError, Unavailable};
 pub use raft_log::RaftLogError;
 pub use raft_node::{Ports, SendMessage};

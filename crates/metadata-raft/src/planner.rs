@@ -16,6 +16,7 @@
 //! a feature level. The other files can change freely, because the log stores their results.
 
 mod breaches;
+mod disk_room;
 mod even_bytes;
 mod even_leaders;
 mod even_replicas;
@@ -32,6 +33,7 @@ use liftbridge_types::{BrokerId, PartitionId, StreamId};
 use crate::cluster_state::ClusterState;
 use crate::state::{Move, PartitionKey};
 pub use breaches::Breaches;
+pub use disk_room::{SpaceShortage, postpone_moves_without_room, space_shortage};
 use layout::Layout;
 pub(crate) use replica_counts::{Placement, Replacements, missing_replicas, place, surplus_replicas};
 pub use votes::VoterSettings;
@@ -57,6 +59,11 @@ impl PartitionSizes {
     /// The size of a partition.
     pub fn get(&self, stream: StreamId, partition: PartitionId) -> Option<u64> {
         self.bytes.get(&PartitionKey { stream, partition }).copied()
+    }
+
+    /// The known bytes that a move copies to each new server.
+    fn of_move(&self, one: &Move) -> u64 {
+        self.bytes.get(&one.partition.key()).copied().unwrap_or_default()
     }
 }
 

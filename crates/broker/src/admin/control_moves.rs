@@ -4,7 +4,7 @@ use std::num::NonZero;
 
 use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft as metadata;
-use liftbridge_metadata_raft::{BALANCING_LEVEL, Balancing, Command, MoveSelection};
+use liftbridge_metadata_raft::{BALANCING_LEVEL, Balancing, ClusterState, Command, MoveSelection};
 use liftbridge_types::BrokerId;
 
 use crate::admin::{OperationError, ReplicaMove};
@@ -49,7 +49,7 @@ pub struct SetBalancing {
 pub struct BalancingStatus {
     /// The settings.
     pub settings: Balancing,
-    /// Why automatic balancing holds back, although it is on.
+    /// Why automatic balancing holds back although it is on, or which replicas it leaves where they do not belong.
     pub waits_for: Option<String>,
     /// The drained servers that are about to give up their vote.
     pub drained_voters: Vec<BrokerId>,
@@ -114,12 +114,31 @@ impl AdminCalls<'_> {
         let state = self.node.member.metadata.state();
         let settings = state.balancing();
         let hold = state.balancing_hold().map(|hold| hold.to_string());
-        let waits_for = hold.or_else(|| self.node.balancing.healing.lock().waits_for()).filter(|_| settings.is_on);
+        let delay = hold.or_else(|| self.node.balancing.healing.lock().waits_for()).filter(|_| settings.is_on);
+        let waits_for = delay.or_else(|| self.replicas_left_behind(&state));
         let future_voters = state.future_voters(self.node.balancing.voters);
         let loses_vote = |id: &&BrokerId| {
             state.queues_moves() && !future_voters.contains(id) && state.brokers().get(id).is_some_and(|it| it.drained)
         };
         let voters = state.nodes().iter().filter(|(_, node)| node.voter).map(|(_, node)| &node.broker);
         BalancingStatus { settings, waits_for, drained_voters: voters.filter(loses_vote).cloned().collect() }
+    }
+
+    /// Names the first dead or drained server with replicas that no move takes away.
+    fn replicas_left_behind(self, state: &ClusterState) -> Option<String> {
+        let dead = self.node.balancing.healing.lock().dead();
+        state.brokers().iter().filter(|(id, broker)| broker.drained || dead.contains(*id)).find_map(|(id, broker)| {
+            let staying = state.partitions_on(id).filter(|(stream, number, partition)| {
+                !partition.leaving.contains(id)
+                    && state.moves().get(stream.id, *number).is_none_or(|one| one.to.contains(id))
+            });
+            let count = NonZero::new(staying.count())?;
+            let condition = if broker.drained { "drained" } else { "dead" };
+            let advice = match state.balancing().is_on {
+                true => "if this lasts, they have no other copy, or you must add a server or disk space".to_owned(),
+                false => format!("run `cluster drain {id}`"),
+            };
+            Some(format!("the {condition} server `{id}` keeps {count} of its replicas: {advice}"))
+        })
     }
 }

@@ -7,15 +7,18 @@ mod agreed;
 mod estimate;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft::{MoveReason, MoveStage, PartitionSizes};
 use liftbridge_partition::RunState;
 use liftbridge_types::{BrokerId, PartitionId, StreamId, StreamName};
+use tokio::time::Instant;
 
 use self::agreed::agreed_moves;
 use self::estimate::Estimate;
+use crate::balancing_state::KnownSizes;
 use crate::broker::AdminCalls;
 use crate::long_work::run_long_work;
 use crate::reports::{ReplicaSizes, ReportTopic, ServerReport};
@@ -24,6 +27,7 @@ use crate::reports::{ReplicaSizes, ReportTopic, ServerReport};
 const MOVES_LISTED_MAX: usize = 1000;
 /// The most sizes in the report of one server. The others are unknown.
 const SIZES_REPORTED_MAX: usize = 100_000;
+const SIZES_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// The moves of a cluster. A figure is `None` while it is unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,6 +89,18 @@ impl AdminCalls<'_> {
                 sizes.insert(stream, partition, bytes);
             }
         }
+        sizes
+    }
+
+    /// The same, but shared by calls that follow each other closely. Kafka's clients assign hundreds of partitions one
+    /// by one, and asking every server each time would be slow.
+    pub(crate) async fn recent_partition_sizes(self) -> Arc<PartitionSizes> {
+        let mut known = self.node.balancing.sizes.lock().await;
+        if let Some(recent) = known.as_ref().filter(|known| known.measured_at.elapsed() < SIZES_AGE_MAX) {
+            return Arc::clone(&recent.sizes);
+        }
+        let sizes = Arc::new(self.partition_sizes().await);
+        *known = Some(KnownSizes { measured_at: Instant::now(), sizes: Arc::clone(&sizes) });
         sizes
     }
 

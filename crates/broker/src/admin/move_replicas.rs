@@ -8,7 +8,8 @@ use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft as metadata;
 use liftbridge_metadata_raft::{
     ClusterEvent, ClusterState, Command, DrainBroker, Goal, LogIndex, MOVES_MAX, Move, MoveOrigin, MoveReason,
-    MoveStage, PartitionName, PartitionSizes, PlanOptions, REPAIRS_LEVEL, plan,
+    MoveStage, PartitionName, PartitionSizes, PlanOptions, REPAIRS_LEVEL, plan, postpone_moves_without_room,
+    space_shortage,
 };
 use liftbridge_partition::{MetadataUnavailable, spawn_blocking};
 use liftbridge_types::{BrokerId, PartitionId, StreamName};
@@ -71,22 +72,30 @@ impl AdminCalls<'_> {
     pub async fn move_replicas(self, request: Authorized<MoveReplicas>) -> Result<Vec<ReplicaMove>, MoveReplicasError> {
         let MoveReplicas { change, is_dry_run } = request.into_request();
         let command = self.command_for(change)?;
-        // Kafka's clients assign hundreds of partitions one by one, and asking every server each time would be slow.
-        let wants_sizes = is_dry_run || !matches!(command, Command::AssignReplicas(_));
-        let sizes = if wants_sizes { self.partition_sizes().await } else { PartitionSizes::default() };
+        let sizes = match command {
+            Command::AssignReplicas(_) if !is_dry_run => self.recent_partition_sizes().await,
+            _ => Arc::new(self.partition_sizes().await),
+        };
         let before = self.node.member.metadata.state().clone();
         let mut after = before.clone();
         let events = after.apply(LogIndex::new(u64::MAX), command.clone()).map_err(MoveReplicasError::Refused)?;
         self.check_majority(&command, &after)?;
         let mut moves = direct_moves(&command, &before, &after, &events);
+        if matches!(command, Command::AssignReplicas(_) | Command::SetReplicaCount(_)) {
+            check_space(&before, &sizes, &moves)?;
+        }
         let goal = goal_of(&command).filter(|_| before.queues_moves());
         if !is_dry_run && goal != Some(Goal::Evenness) {
             self.broker.reach(command).await?;
         }
         if let Some(goal) = goal {
             let state = if is_dry_run { after } else { self.node.member.metadata.state().clone() };
+            let is_rebalance = goal == Goal::Evenness;
             let due = DuePlan { goal, dead: self.node.balancing.healing.lock().dead() };
-            let planned = self.plan_moves(state, due, sizes.clone()).await?;
+            let planned = self.plan_moves(state, due, PartitionSizes::clone(&sizes)).await?;
+            if is_rebalance {
+                check_space(&before, &sizes, &planned)?;
+            }
             moves.extend(if is_dry_run { planned } else { self.queue_moves(planned).await? });
         }
         Ok(moves.iter().map(|one| ReplicaMove::new(one, &before, &sizes)).collect())
@@ -115,6 +124,10 @@ impl AdminCalls<'_> {
         let turn = Arc::clone(&balancing.planning).lock_owned().await;
         let planning = spawn_blocking(move || {
             let mut moves = plan(&state, &options);
+            // Only automatic balancing plans again.
+            if matches!(options.goal, Goal::Safety | Goal::Automatic) {
+                postpone_moves_without_room(&state, &options.sizes, &mut moves);
+            }
             drop(turn);
             let urgent_count = moves.iter().take_while(|one| one.reason.is_urgent()).count();
             moves.truncate(MOVES_MAX.saturating_sub(state.moves().len()).max(urgent_count));
@@ -166,6 +179,10 @@ impl AdminCalls<'_> {
             ReplicaChange::OfAll => Command::RebalanceReplicas,
         })
     }
+}
+
+fn check_space(state: &ClusterState, sizes: &PartitionSizes, moves: &[Move]) -> Result<(), MoveReplicasError> {
+    space_shortage(state, sizes, moves).map_or(Ok(()), |shortage| Err(MoveReplicasError::NoSpace(shortage)))
 }
 
 /// The plan that follows a command.

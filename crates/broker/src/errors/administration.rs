@@ -215,6 +215,15 @@ pub enum MoveReplicasError {
         /// The server to drain.
         id: BrokerId,
     },
+    /// The new replicas would fill a disk.
+    #[error(
+        "the new replicas on `{}` need {} MiB, and its disk has about {} MiB free: add space, or move fewer \
+         replicas at once",
+        .0.server,
+        .0.needed_bytes.div_ceil(1 << 20),
+        .0.free_bytes >> 20
+    )]
+    NoSpace(liftbridge_metadata_raft::SpaceShortage),
     /// This is not possible before the upgrade is finished.
     #[error(transparent)]
     Level(LevelNotReached),
@@ -231,10 +240,9 @@ classes!(MoveReplicasError, metadata Metadata {
     Self::NoStream { .. } => NotFound.because("no-stream"),
     Self::NoServer { .. } => NotFound.because("no-server"),
     Self::NamedTwice { .. } => Invalid.because("named-twice"),
-    Self::NoMajorityLeft { .. } => WrongState.because("rejected"),
     Self::Minimum(_) => Invalid.because("minimum-above-replicas"),
     Self::Level(_) => WrongState.because("feature-level"),
-    Self::Refused(_) => WrongState.because("rejected"),
+    Self::NoMajorityLeft { .. } | Self::NoSpace(_) | Self::Refused(_) => WrongState.because("rejected"),
 });
 
 impl From<NotAgreed> for MoveReplicasError {

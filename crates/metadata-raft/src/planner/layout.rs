@@ -8,13 +8,10 @@ use super::replica_counts::target;
 use super::servers::{ServerNumber, Servers};
 use super::{DISK_MARGIN_PERCENT, Goal, PlanOptions};
 use crate::cluster_state::ClusterState;
-use crate::state::{Load, Move, MoveOrigin, MoveReason, MoveStage, Partition, PartitionKey, Stream};
+use crate::state::{DiskSpace, Load, Move, MoveOrigin, MoveReason, MoveStage, Partition, PartitionKey, Stream};
 
 /// No move fills a disk further than this, whatever its reason.
 pub(super) const FILL_PERCENT_MAX: u8 = 95;
-
-/// Two disks that are equally full can differ by this much in the metadata.
-const REPORTED_STEP_PERCENT: u8 = 2;
 
 /// One partition in the plan.
 pub(super) struct Entry<'a> {
@@ -132,6 +129,11 @@ impl<'a> Layout<'a> {
         }
     }
 
+    /// Whether the size is unknown only because the leader has not answered. A paused partition never has one.
+    pub(super) fn awaits_size(&self, entry: &Entry<'_>) -> bool {
+        !entry.agreed.paused && self.options.sizes.get(self.streams[entry.stream].agreed.id, entry.number).is_none()
+    }
+
     pub(super) fn wants_evenness(&self) -> bool {
         matches!(self.options.goal, Goal::Automatic | Goal::Evenness)
     }
@@ -152,7 +154,7 @@ impl<'a> Layout<'a> {
         let has_any_within = |percent: &u8| known.iter().any(|space| !space.exceeds(*percent, 0));
         match (self.roomy_percent()..FILL_PERCENT_MAX).find(has_any_within) {
             Some(emptiest) if emptiest == self.roomy_percent() => emptiest,
-            Some(emptiest) => FILL_PERCENT_MAX.min(emptiest + REPORTED_STEP_PERCENT),
+            Some(emptiest) => FILL_PERCENT_MAX.min(emptiest + DiskSpace::STEP_PERCENT),
             None => FILL_PERCENT_MAX,
         }
     }

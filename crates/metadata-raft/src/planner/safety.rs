@@ -35,6 +35,10 @@ pub(super) fn add_missing_replicas(layout: &mut Layout<'_>) {
         let stream = layout.entries[at].stream;
         let wanted = layout.streams[stream].agreed.replica_count as usize;
         while layout.entries[at].replicas.len() < wanted && layout.entries[at].agreed.leader.is_some() {
+            // The first server may have failed because the replica was too large for it.
+            if layout.awaits_size(&layout.entries[at]) {
+                break;
+            }
             layout.turn_to(stream);
             let Some(to) = successor(layout, at, &layout.entries[at].replicas) else { break };
             layout.add_replica(at, to);

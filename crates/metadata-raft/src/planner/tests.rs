@@ -165,12 +165,29 @@ fn a_missing_replica_is_not_copied_again_to_a_disk_that_it_has_filled() {
     cluster.set_disk("3", disk(50 * GIB, 100 * GIB));
     cluster.fence("2");
     cluster.unfence("2");
+    assert_eq!(plan(&cluster.state, &PlanOptions::default()), [], "the size is unknown");
     let options = PlanOptions { goal: Goal::MissingReplicas, ..sized(&cluster, |_| 80 * GIB) };
     reach(&mut cluster, &options);
     assert_eq!(hosted(&cluster), [1, 1, 0]);
     cluster.set_disk("3", disk(50 * GIB, 200 * GIB));
     reach(&mut cluster, &options);
     assert_eq!(hosted(&cluster), [1, 1, 1]);
+}
+
+#[test]
+fn a_move_waits_for_the_space_that_another_one_frees() {
+    let mut cluster = Cluster::in_racks("--");
+    cluster.create("s", 8, 1);
+    let options = sized(&cluster, |it| if it.replicas[0] == broker("1") { 10 * GIB } else { GIB });
+    let mut moves = plan(&cluster.state, &options);
+    cluster.set_disk("2", disk(81 * GIB, 100 * GIB));
+    let shortage = SpaceShortage { server: broker("2"), needed_bytes: 20 * GIB, free_bytes: 19 * GIB };
+    assert_eq!(space_shortage(&cluster.state, &options.sizes, &moves), Some(shortage));
+
+    postpone_moves_without_room(&cluster.state, &options.sizes, &mut moves);
+
+    assert_eq!(copies(&moves), 3);
+    assert_eq!(space_shortage(&cluster.state, &options.sizes, &moves), None);
 }
 
 #[test]

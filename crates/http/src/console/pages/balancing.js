@@ -58,7 +58,7 @@ export function moves(visit) {
     const isMoving = list.running + list.queued > 0;
     return [
       table("Balancing", SETTINGS, [settings]),
-      settings.automatic && settings.waits_for && note(`Automatic balancing holds back: ${settings.waits_for}.`),
+      settings.waits_for && note(`Balancing waits: ${settings.waits_for}.`),
       mayChange &&
         row(
           button("Plan moves", () => plan(visit)),

@@ -37,7 +37,8 @@ fn a_stream_spreads_though_one_broker_keeps_less_than_the_others() {
 #[test]
 fn replicas_are_on_different_racks_where_there_are_enough() {
     let racks = || {
-        let (east, west) = (Some("east"), Some("west"));
+        let east = Some("east");
+        let west = Some("west");
         vec![broker("a", east, 0, 0), broker("b", east, 0, 0), broker("c", west, 9, 9), broker("d", west, 8, 8)]
     };
     check(racks(), 2, 2, &["a d", "b c"]);

@@ -217,8 +217,8 @@ pub enum MoveReplicasError {
     },
     /// The new replicas would fill a disk.
     #[error(
-        "the new replicas on `{}` need {} MiB, and its disk has about {} MiB free: add space, or move fewer \
-         replicas at once",
+        "the new replicas on `{}` need {} MiB, and its disk has about {} MiB free: add space, move fewer \
+         replicas, or wait for the moves that are under way",
         .0.server,
         .0.needed_bytes.div_ceil(1 << 20),
         .0.free_bytes >> 20

@@ -123,6 +123,7 @@ fn a_server_that_was_slow_waits_longer_for_the_others() {
 #[test]
 fn a_patient_controller_does_not_take_an_election_for_contact() {
     let mut world = World::of(4, 2);
+    world.run_for(seconds(1));
     let controller = world.controller().unwrap();
     world.servers.get_mut(&controller).unwrap().node.as_mut().unwrap().note_work(seconds(2));
     world.cut.insert((controller, 3 - controller));

@@ -376,11 +376,13 @@ impl FollowerProgress {
 
     /// The driver has read the records up to `end` and sent them together with this high watermark.
     pub(crate) fn on_pushed(&mut self, end: Offset, bytes: usize, high_watermark: Offset, now: Duration) {
-        if !std::mem::take(&mut self.reading) {
+        // Two reports of the same position start the same push twice. The push after them is still being read.
+        let is_repeated = bytes > 0 && self.next().is_some_and(|next| end <= next);
+        if is_repeated || !std::mem::take(&mut self.reading) {
             return;
         }
         let Agreement::Inside { next } = &mut self.agreement else { return };
-        if bytes == 0 || end <= *next {
+        if bytes == 0 {
             // The leader cannot read these records, so trying again at once would not help.
             self.agreement = Agreement::Sought { retry_at: now.saturating_add(RETRY_MAX), wait: RETRY_MAX };
             return;
@@ -452,5 +454,28 @@ impl FollowerProgress {
     /// Releases memory that a burst of appends has left allocated.
     pub(crate) fn shrink(&mut self) {
         self.in_flight.shrink_to_fit();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_position_that_is_reported_twice_does_not_pause_the_copy() {
+        let now = Duration::ZERO;
+        let at = |count| Offset::ZERO.plus(count);
+        let mut follower = FollowerProgress::new(BrokerId::new("b").unwrap(), None, true, now);
+        for _ in 0..2 {
+            follower.agree(at(0), now);
+            assert_eq!(follower.start_push(at(9), 1000), Some((at(0), 1000)));
+        }
+        follower.on_pushed(at(3), 100, at(9), now);
+        assert_eq!(follower.start_push(at(9), 1000), Some((at(3), 900)));
+
+        follower.on_pushed(at(3), 100, at(9), now);
+        follower.on_pushed(at(6), 100, at(9), now);
+
+        assert_eq!(follower.start_push(at(9), 1000), Some((at(6), 800)));
     }
 }

@@ -93,8 +93,8 @@ impl Controller {
         self.sessions.on_raft_message(from);
     }
 
-    /// The duties that are due now. `own` is this server. `has_caught_up` tells whether a server has nearly all
-    /// committed entries.
+    /// The duties that are due now. `own` is this server. `has_caught_up` tells whether a server answers, and has
+    /// nearly all committed entries.
     pub(crate) fn due(
         &mut self,
         now: Duration,

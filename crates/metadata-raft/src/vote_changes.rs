@@ -1,7 +1,7 @@
 //! Takes the votes to the servers that the planner has chosen, one safe step at a time.
 //!
-//! A vote moves in two steps: the new voter is promoted, and then the old one is demoted. So there are never fewer
-//! voters than before or after.
+//! A vote moves in two steps: the new voter is promoted, and then the old one is demoted. A dead voter can be
+//! demoted first, so that the majority never depends on the new one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -57,14 +57,22 @@ impl VoteChanges {
         if !can_demote {
             return newcomer.filter(|_| voters.len() < chosen.len());
         }
-        if newcomer.is_some() || chosen.is_empty() {
-            return newcomer;
+        if chosen.is_empty() {
+            return None;
         }
         let is_live = |id: &RaftId| !self.fenced_since.contains_key(id) && (*id == own || has_caught_up(*id));
         let can_spare = |spared: &RaftId| {
             let live_count = voters.iter().filter(|id| *id != spared && is_live(id)).count();
             live_count * 2 > voters.len() - 1
         };
+        if newcomer.is_some() {
+            // Example: one of three voters is dead. A fourth one would raise the majority to three, and the cluster
+            // would stop if it died too. Without the dead one the majority stays at two.
+            let raises_majority = voters.len() % 2 == 1;
+            let is_replaced = |id: &&RaftId| **id != own && !chosen.contains(id) && self.fenced_since.contains_key(id);
+            let dead = voters.iter().find(is_replaced).filter(|_| raises_majority);
+            return dead.map(|id| VoteChange::Demote(*id)).or(newcomer);
+        }
         let unwanted = voters.iter().filter(|id| !chosen.contains(id) && can_spare(id));
         match unwanted.min_by_key(|id| (**id == own, is_live(id))) {
             Some(id) if *id != own => Some(VoteChange::Demote(*id)),

@@ -1,6 +1,8 @@
 //! The controller role: notices whether this server has it, does the controller's duties, lets servers join and
 //! accepts heartbeats.
 
+use std::time::Duration;
+
 use raft::StateRole;
 use raft::eraftpb::{ConfChange, ConfChangeType};
 
@@ -49,10 +51,12 @@ impl RaftNode {
 
     /// Accepts a heartbeat. Only a controller that is certain to be the only one renews sessions.
     pub(crate) fn on_heartbeat(&mut self, beat: &Heartbeat) -> HeartbeatAnswer {
-        if !self.controls || !self.is_in_contact() {
+        if !self.controls {
             return HeartbeatAnswer::NotController;
         }
-        self.controller.on_heartbeat(self.now, beat, &self.state.read())
+        // Even a heartbeat that gets no promise shows that its broker runs.
+        let answer = self.controller.on_heartbeat(self.now, beat, &self.state.read());
+        if self.is_in_contact() { answer } else { HeartbeatAnswer::NotController }
     }
 
     /// Transfers the leadership to the voter that has the most entries, if this server leads and has recently heard
@@ -62,8 +66,7 @@ impl RaftNode {
             return;
         }
         let voters = self.raw.store().membership().voters.clone();
-        let recent = self.now.saturating_sub(SURE_FOR);
-        let is_near = |id: &u64| self.contacts.get(id).is_some_and(|heard| *heard >= recent);
+        let is_near = |id: &u64| is_recent(self.contacts.get(id), self.now);
         let candidates = voters.into_iter().filter(|id| *id != self.id()).filter(is_near);
         // A successor with a slow disk would resign in its turn.
         let is_normal = |id: u64| self.broker_of(id).is_some_and(|it| self.state.read().brokers().has_normal_disk(&it));
@@ -110,7 +113,10 @@ impl RaftNode {
         let committed = self.raw.raft.raft_log.committed;
         let has_caught_up = |id: RaftId| {
             let matched = progress.get(id.get()).map_or(0, |progress| progress.matched);
-            matched > 0 && matched.saturating_add(CAUGHT_UP_ENTRIES) >= committed
+            // A server that has just died lacks no entry, and is not fenced yet.
+            is_recent(self.contacts.get(&id.get()), self.now)
+                && matched > 0
+                && matched.saturating_add(CAUGHT_UP_ENTRIES) >= committed
         };
         let Some(own) = RaftId::new(self.id()) else { return Ok(()) };
         let duties = self.controller.due(self.now, self.applied, &self.state.read(), own, has_caught_up);
@@ -214,11 +220,12 @@ impl RaftNode {
 
     /// Whether most voters were heard from so recently that they cannot have elected another leader.
     pub(super) fn is_in_contact(&self) -> bool {
-        let recent = self.now.saturating_sub(SURE_FOR);
         let voters = &self.raw.store().membership().voters;
-        let heard = voters
-            .iter()
-            .filter(|id| **id == self.id() || self.contacts.get(*id).is_some_and(|contact| *contact >= recent));
-        heard.count() > voters.len() / 2
+        voters.iter().filter(|id| **id == self.id() || is_recent(self.contacts.get(*id), self.now)).count()
+            > voters.len() / 2
     }
+}
+
+fn is_recent(contact: Option<&Duration>, now: Duration) -> bool {
+    contact.is_some_and(|at| now.saturating_sub(*at) <= SURE_FOR)
 }

@@ -69,6 +69,18 @@ fn a_dead_voter_is_replaced_only_by_a_live_server_and_not_during_a_restart() {
 }
 
 #[test]
+fn the_majority_never_depends_on_the_successor_of_a_dead_voter() {
+    for seconds in 10..16 {
+        let mut cluster = Cluster::in_racks("abcc");
+        assert_eq!(settled(&mut cluster, THREE), "123");
+        cluster.fence("3");
+        let voters = voters_after(seconds, &mut cluster, THREE);
+        assert!(["123", "12", "124"].contains(&voters.as_str()), "{voters}");
+        assert_eq!(settled(&mut cluster, THREE), "124");
+    }
+}
+
+#[test]
 fn drained_founders_give_up_their_votes() {
     let mut cluster = Cluster::in_racks("abcabc");
     settled(&mut cluster, DEFAULT);

@@ -1,7 +1,7 @@
 //! Takes the votes to the servers that the planner has chosen, one safe step at a time.
 //!
 //! A vote moves in two steps: the new voter is promoted, and then the old one is demoted. A dead voter can be
-//! demoted first, so that the majority never depends on the new one.
+//! demoted first, so that the majority does not depend on its successor.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -70,8 +70,10 @@ impl VoteChanges {
             // would stop if it died too. Without the dead one the majority stays at two.
             let raises_majority = voters.len() % 2 == 1;
             let is_replaced = |id: &&RaftId| **id != own && !chosen.contains(id) && self.fenced_since.contains_key(id);
-            let dead = voters.iter().find(is_replaced).filter(|_| raises_majority);
-            return dead.map(|id| VoteChange::Demote(*id)).or(newcomer);
+            return match voters.iter().filter(is_replaced).find(|id| raises_majority && !has_caught_up(**id)) {
+                Some(dead) => can_spare(dead).then_some(VoteChange::Demote(*dead)),
+                None => newcomer,
+            };
         }
         let unwanted = voters.iter().filter(|id| !chosen.contains(id) && can_spare(id));
         match unwanted.min_by_key(|id| (**id == own, is_live(id))) {

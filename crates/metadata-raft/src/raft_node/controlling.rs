@@ -49,7 +49,7 @@ impl RaftNode {
         self.let_in()
     }
 
-    /// Accepts a heartbeat. Only a controller that is certain to be the only one renews sessions.
+    /// Accepts a heartbeat. Only a controller that is certain to be the only one promises a lease.
     pub(crate) fn on_heartbeat(&mut self, beat: &Heartbeat) -> HeartbeatAnswer {
         if !self.controls {
             return HeartbeatAnswer::NotController;

@@ -20,7 +20,8 @@ fn voters_after(seconds: u64, cluster: &mut Cluster, settings: VoterSettings) ->
     let mut changes = VoteChanges::default();
     let mut own = live_voters(state)[0];
     for now in (0..seconds).map(Duration::from_secs) {
-        match changes.next(now, state, settings, own, |_| true) {
+        let answers = |id| state.brokers.is_serving(&state.nodes.get(id).unwrap().broker);
+        match changes.next(now, state, settings, own, answers) {
             Some(VoteChange::Promote(id)) => drop(state.change_membership(MembershipChange::Promote(id))),
             Some(VoteChange::Demote(id)) => drop(state.change_membership(MembershipChange::Demote(id))),
             Some(VoteChange::Resign) => own = live_voters(state).into_iter().find(|id| *id != own).unwrap(),
@@ -77,6 +78,17 @@ fn the_majority_never_depends_on_the_successor_of_a_dead_voter() {
         let voters = voters_after(seconds, &mut cluster, THREE);
         assert!(["123", "12", "124"].contains(&voters.as_str()), "{voters}");
         assert_eq!(settled(&mut cluster, THREE), "124");
+    }
+}
+
+#[test]
+fn a_dead_voter_keeps_its_vote_while_another_one_is_silent() {
+    let mut cluster = Cluster::in_racks("abcc");
+    assert_eq!(settled(&mut cluster, THREE), "123");
+    cluster.fence("3");
+    let mut changes = VoteChanges::default();
+    for now in [Duration::ZERO, ABSENCE_MAX] {
+        assert_eq!(changes.next(now, &cluster.state, THREE, RaftId::FOUNDER, |id| id.get() == 4), None);
     }
 }
 

@@ -124,6 +124,9 @@ def test_offsets_of_groups_are_copied_while_a_broker_of_the_source_is_dead(new_s
     cluster = Brokers([new_server({"clustering.session.timeout": "5s"}) for _ in range(3)])
     admin = Admin(cluster)
     admin.create(topic)
+    # A dead controller is fenced without waiting for its session. As the leader, it is not killed below.
+    cluster.a.admin("partitions", "prefer", topic, "0", "a")
+    wait_until(lambda: cluster.a.shown("streams", "describe", topic)["partitions"][0]["leader"] == "a", "the leader")
     produce(cluster, topic, numbered(range(9)))
     commit(cluster, topic, topic, 3)
     background(cleanup, bridge(cluster, server), tmp_path / "bridge.log", "copying")

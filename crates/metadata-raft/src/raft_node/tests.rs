@@ -117,7 +117,7 @@ fn a_server_that_was_slow_waits_longer_for_the_others() {
     world.run_for(seconds(3));
     world.cut.clear();
     world.run_for(seconds(5));
-    assert_eq!(world.node(1).unwrap().applied(), before, "nobody is elected or fenced");
+    assert_eq!(world.node(1).unwrap().applied(), before, "no server is elected or fenced");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use liftbridge_metadata_raft as metadata;
 use liftbridge_metadata_raft::{BALANCING_LEVEL, Balancing, ClusterState, Command, MoveSelection};
 use liftbridge_types::BrokerId;
 
-use crate::admin::{OperationError, ReplicaMove};
+use crate::admin::{DrainProgress, OperationError, ReplicaMove};
 use crate::broker::AdminCalls;
 use crate::errors::MoveReplicasError;
 
@@ -128,11 +128,7 @@ impl AdminCalls<'_> {
     fn replicas_left_behind(self, state: &ClusterState) -> Option<String> {
         let dead = self.node.balancing.healing.lock().dead();
         state.brokers().iter().filter(|(id, broker)| broker.drained || dead.contains(*id)).find_map(|(id, broker)| {
-            let staying = state.partitions_on(id).filter(|(stream, number, partition)| {
-                !partition.leaving.contains(id)
-                    && state.moves().get(stream.id, *number).is_none_or(|one| one.to.contains(id))
-            });
-            let count = NonZero::new(staying.count())?;
+            let count = NonZero::new(DrainProgress::of(state, id).staying_count)?;
             let condition = if broker.drained { "drained" } else { "dead" };
             let advice = match state.balancing().is_on {
                 true => "if this lasts, they have no other copy, or you must add a server or disk space".to_owned(),

@@ -17,8 +17,10 @@ mod machine;
 mod runtime;
 mod shard;
 mod shared_tables;
+mod slots;
 
 pub use machine::{Effects, Machine, Millis, Refused, Ticket};
 pub use runtime::{CoordinatorError, CoordinatorRuntime, LedLog};
 pub use shard::{Commit, Shard};
 pub use shared_tables::{Holdings, SharedTable, SharedTables, TableUse, WARNING_PREFIX};
+pub use slots::{Slot, Slots};

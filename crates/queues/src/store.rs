@@ -7,18 +7,18 @@ mod record;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::Record;
-use liftbridge_coordinator::{Effects, Holdings, Machine, Millis, SharedTable, TableUse};
+use liftbridge_coordinator::{Effects, Holdings, Machine, Millis, SharedTable, Slot, Slots, TableUse};
 use liftbridge_types::internal_streams::QUEUES;
 use liftbridge_types::{Offset, PartitionId, StreamId};
 
 use crate::progress::Progress;
 use crate::state::{Head, Page, Phase, State, StateId, StreamPartition};
-use record::{Entry, Slot, StoredHead};
+use record::{Entry, StoredHead};
 
 /// All states of a server: those that it keeps in `__queues`, and those of the partitions that it leads.
 pub const MEMORY: SharedTable = SharedTable {
@@ -91,22 +91,6 @@ struct StoredPage {
     has_dead_lettering: bool,
 }
 
-#[derive(Debug, Default)]
-struct Slots {
-    /// All slots from this one on were never used.
-    end: Slot,
-    free: BTreeSet<Slot>,
-}
-
-impl Slots {
-    fn take(&mut self) -> Slot {
-        self.free.pop_first().unwrap_or_else(|| {
-            self.end += 1;
-            self.end - 1
-        })
-    }
-}
-
 impl Machine for Store {
     type Answer = ();
     const TABLE: &'static SharedTable = &MEMORY;
@@ -125,8 +109,8 @@ impl Machine for Store {
                 return Err(error.to_string());
             }
         };
-        self.slots.end = self.slots.end.max(slot.saturating_add(1));
-        self.slots.free.insert(slot);
+
+        self.slots.free(slot);
         if let Some(entry) = entry {
             self.replayed.insert(slot, (*offset, entry));
         }
@@ -158,7 +142,7 @@ impl Machine for Store {
                 _ => false,
             };
             if is_kept {
-                self.slots.free.remove(&slot);
+                self.slots.keep(slot);
             } else {
                 self.effects.records.push(record::of_free(slot));
             }
@@ -310,7 +294,7 @@ impl Store {
         }
         let Some(StoredState { slot, owner, .. }) = self.states.remove(&id) else { return };
         self.holdings.remove(owner.as_ref(), STATE_BYTES);
-        self.slots.free.insert(slot);
+        self.slots.free(slot);
         self.effects.records.push(record::of_free(slot));
     }
 
@@ -345,7 +329,7 @@ impl Store {
                 self.page_bytes.remove(&id.queue);
             }
             if let Some(before) = before {
-                self.slots.free.insert(before.slot);
+                self.slots.free(before.slot);
                 self.effects.records.push(record::of_free(before.slot));
             }
             return;

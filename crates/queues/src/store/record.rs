@@ -12,6 +12,7 @@
 
 use bytes::Bytes;
 use liftbridge_auth::Owner;
+use liftbridge_coordinator::Slot;
 use liftbridge_types::{Message, Offset};
 
 use crate::encoding::{Malformed, Reader, put, put_text};
@@ -19,8 +20,6 @@ use crate::state::{Head, Page, StateId};
 
 const HEAD: u8 = 1;
 const PAGE: u8 = 2;
-
-pub(super) type Slot = u32;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Entry {

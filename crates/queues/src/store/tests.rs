@@ -1,3 +1,4 @@
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use liftbridge_types::{LeaderEpoch, Message, Timestamp};

@@ -16,3 +16,4 @@ pub use invalid::{InvalidRule, check_name};
 pub use policy::{Explanation, Policy, Rights};
 pub use resource::{Kind, Resource};
 pub use rule::{Named, Rule, Scope, Target};
+pub use subjects::push_subject_token;

@@ -63,6 +63,8 @@ impl Names {
 #[derive(Debug, Default)]
 struct Compiled {
     rules: Vec<Rule>,
+    /// The rules with `{user}`. They are compiled for each client.
+    with_user_token: Vec<Rule>,
     streams: Names,
     groups: Names,
     /// Subjects without wildcards, and prefixes.
@@ -126,7 +128,11 @@ impl Policy {
     pub fn new(state: &AccessState) -> Self {
         let mut targets: HashMap<Target, Compiled> = HashMap::new();
         for rule in state.rules.iter() {
-            targets.entry(rule.target.clone()).or_default().insert(rule);
+            let compiled = targets.entry(rule.target.clone()).or_default();
+            match rule.has_user_token() {
+                true => compiled.with_user_token.push(rule.clone()),
+                false => compiled.insert(rule),
+            }
         }
         let mut roles: HashMap<Member, Vec<Arc<str>>> = HashMap::new();
         for (role, members) in state.roles.iter() {
@@ -161,7 +167,15 @@ impl Policy {
             false => vec![Target::User(Arc::clone(&identity.name)), Target::Everybody],
         };
         let targets = own.into_iter().chain(self.roles_of(identity).into_iter().map(Target::Role));
-        Rights(targets.filter_map(|target| self.targets.get(&target).cloned()).collect())
+        let mut rights = Rights(targets.filter_map(|target| self.targets.get(&target).cloned()).collect());
+        let mut personal = Compiled::default();
+        if !identity.is_anonymous() {
+            rights.rules_with_user_token().for_each(|rule| personal.insert(&rule.for_user(&identity.name)));
+        }
+        if !personal.rules.is_empty() {
+            rights.0.push(Arc::new(personal));
+        }
+        rights
     }
 }
 
@@ -204,7 +218,7 @@ impl Rights {
     /// Whether the client's rules already say all that this one does. A rule for more than a name needs its equal.
     pub(crate) fn covers(&self, rule: &Rule) -> bool {
         let (Scope::Stream(Named::Name(name)) | Scope::Group(Named::Name(name))) = &rule.scope else {
-            return self.rules().any(|own| own == rule);
+            return self.rules().chain(self.rules_with_user_token()).any(|own| own == rule);
         };
         let kind = rule.scope.kind();
         let mask = self.mask(Resource { kind, name });
@@ -232,6 +246,10 @@ impl Rights {
             .map(Explanation::Allowed)
             .or_else(|| find(true, action.bit()).map(Explanation::Denied))
             .unwrap_or_else(|| Explanation::NoRule { nearest: find(false, u64::MAX).or_else(for_action) })
+    }
+
+    fn rules_with_user_token(&self) -> impl Iterator<Item = &Rule> {
+        self.0.iter().flat_map(|compiled| &compiled.with_user_token)
     }
 
     fn mask(&self, resource: Resource<'_>) -> Mask {

@@ -11,6 +11,9 @@ use super::invalid::{InvalidRule, check_name};
 use super::resource::{Kind, Resource};
 use super::subjects;
 
+/// In a subject, this token stands for the name of the client.
+const USER_TOKEN: &str = "{user}";
+
 /// The clients that a rule is for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Target {
@@ -178,6 +181,24 @@ impl Rule {
             None if self.actions.is_empty() => Err(InvalidRule::NoAction),
             None => Ok(self),
         }
+    }
+
+    /// Whether its subject has the token `{user}`, as in `sensors.{user}.>`.
+    pub fn has_user_token(&self) -> bool {
+        let Scope::Subject(Named::Name(subject) | Named::Prefix(subject)) = &self.scope else { return false };
+        subject.split('.').any(|token| token == USER_TOKEN)
+    }
+
+    /// The rule with this name in place of `{user}`.
+    pub(super) fn for_user(&self, name: &str) -> Self {
+        let mut rule = self.clone();
+        if let Scope::Subject(Named::Name(subject) | Named::Prefix(subject)) = &mut rule.scope {
+            let mut user = String::new();
+            subjects::push_subject_token(&mut user, name);
+            let tokens = subject.split('.').map(|token| if token == USER_TOKEN { &user } else { token });
+            *subject = Vec::from_iter(tokens).join(".").into();
+        }
+        rule
     }
 
     /// Whether the rule has a say about the resource. A subject with wildcards is allowed only as a whole, and denied

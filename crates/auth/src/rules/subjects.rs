@@ -39,6 +39,24 @@ pub(super) fn overlaps(rule: &Named, asked: &str) -> bool {
     asked.next().is_none()
 }
 
+/// Appends any text as one token of a subject. Different texts give different tokens, and none is a wildcard.
+///
+/// `a.b c` becomes `a//b%20c`. Dots and empty texts are written as nats-server writes them for MQTT's topics.
+pub fn push_subject_token(subject: &mut String, text: &str) {
+    if text.is_empty() {
+        subject.push('/');
+    }
+    for character in text.chars() {
+        if character == '.' {
+            subject.push_str("//");
+        } else if matches!(character, '*' | '>' | '%' | '/') || character.is_whitespace() || character.is_control() {
+            subject.extend(character.encode_utf8(&mut [0; 4]).bytes().map(|byte| format!("%{byte:02X}")));
+        } else {
+            subject.push(character);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use liftbridge_types::Subject;

@@ -129,3 +129,24 @@ fn a_prefix_reaches_every_stream_but_those_of_the_servers() {
         assert!(!rule.reaches(Resource::stream(name)), "{name}");
     }
 }
+
+#[test]
+fn the_user_token_gives_each_client_only_its_own_subjects() {
+    let rules = ["everybody", "anonymous"]
+        .map(|target| format!("allow {target} PublishToSubject subject:sensors.{{user}}.>").parse::<Rule>().unwrap());
+    let policy = Policy::new(&crate::AccessState { rules: std::sync::Arc::new(rules.into()), ..Default::default() });
+    let may = |client: &Identity, subject| {
+        policy.rights_of(client).allows(Action::PublishToSubject, Resource::subject(subject))
+    };
+    let user = |name| Identity::new(Source::Agreed, name);
+
+    assert!(may(&user("oslo"), "sensors.oslo.temp"));
+    assert!(may(&user("oslo.example"), "sensors.oslo//example.temp"));
+    for other in ["bergen", "*", ">", "oslo.temp", "{user}"] {
+        assert!(!may(&user(other), "sensors.oslo.temp.max"), "{other}");
+    }
+    assert!(!may(&user("oslo"), "sensors.{user}.temp"));
+    for subject in ["sensors.{user}.temp", "sensors.anonymous.temp", "sensors./.temp"] {
+        assert!(!may(&Identity::anonymous(), subject), "{subject}");
+    }
+}

@@ -62,17 +62,37 @@ impl LogSlice {
         // Most batches have no delay, and a search of their bytes is faster than decoding each record.
         let may_have_delay = || batch.codec() != Codec::None || DELAY_FINDER.find(batch.bytes()).is_some();
         if detail == Detail::Full || detail == Detail::Delays && may_have_delay() {
-            batch.visit_contents(|offset, time, content| {
-                let key = if detail == Detail::Full { key_of(content) } else { None };
-                push_offset(&mut slice.present, offset);
-                slice.messages.push(MessageInfo { offset, due: due_of(content, time), key });
-            })?;
+            batch.visit_contents(|offset, time, content| slice.push(offset, time, content, detail))?;
         } else if u64::from(batch.header().record_count) == span.end.since(span.start) {
             slice.present.push(span);
         } else {
             batch.visit_keys(|offset, _| push_offset(&mut slice.present, offset))?;
         }
         Ok(slice)
+    }
+
+    /// Looks into a batch for a queue that wants only some messages. The others count as absent, and so as done.
+    ///
+    /// # Errors
+    /// See [`Self::of`].
+    pub fn of_some(batch: &Batch, detail: Detail, is_wanted: impl Fn(Content<'_>) -> bool) -> Result<Self, BatchError> {
+        let mut slice = Self { end: batch.header().end_offset(), present: Vec::new(), messages: Vec::new() };
+        if has_messages(batch) {
+            batch.visit_contents(|offset, time, content| {
+                if is_wanted(content) {
+                    slice.push(offset, time, content, detail);
+                }
+            })?;
+        }
+        Ok(slice)
+    }
+
+    fn push(&mut self, offset: Offset, time: Timestamp, content: Content<'_>, detail: Detail) {
+        push_offset(&mut self.present, offset);
+        if detail != Detail::Offsets {
+            let key = if detail == Detail::Full { key_of(content) } else { None };
+            self.messages.push(MessageInfo { offset, due: due_of(content, time), key });
+        }
     }
 
     pub(crate) fn messages_in(&self, offsets: &Range<Offset>) -> &[MessageInfo] {

@@ -133,6 +133,7 @@ service! {
     fetch_queue_progress(QueueProgressRequest) -> QueueAnswer;
     change_queue_partition(QueueChangeRequest) -> QueueAnswer;
     ask_links(LinkWords) -> LinkWords;
+    ask_mqtt(EncodedMqtt) -> EncodedMqtt;
 }
 
 fn not_served<T>() -> Result<Response<T>, Status> {

@@ -101,6 +101,8 @@ pub struct Server {
     pub nats: Option<SocketAddr>,
     /// The address of its first listener for Kafka's clients, if it has one.
     pub kafka: Option<SocketAddr>,
+    /// The address of its listener for MQTT's clients, if it has one.
+    pub mqtt: Option<SocketAddr>,
     /// The data directory that it reports.
     pub data: PathBuf,
     stdout: Output,
@@ -151,7 +153,8 @@ impl Server {
         let peer = ready_part(&ready, "peer=").map(|text| text.parse().expect("`peer=` is an address"));
         let nats = ready_part(&ready, "nats=").map(|text| text.parse().expect("`nats=` is an address"));
         let kafka = ready_part(&ready, "kafka=").map(|text| text.parse().expect("`kafka=` is an address"));
-        Ok(Self { process, grpc, http, peer, nats, kafka, data, stdout, stderr })
+        let mqtt = ready_part(&ready, "mqtt=").map(|text| text.parse().expect("`mqtt=` is an address"));
+        Ok(Self { process, grpc, http, peer, nats, kafka, mqtt, data, stdout, stderr })
     }
 
     /// Kills the server, as `kill -9` does, and waits until it has ended.

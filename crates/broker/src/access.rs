@@ -4,7 +4,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use liftbridge_auth::Rule;
 use liftbridge_auth::{AccessChange, AccessRejection, Authorized, RejectionKind};
+use liftbridge_metadata_raft::MQTT_LEVEL;
 use liftbridge_metadata_raft::{ACCESS_LEVEL, Command, Rejection};
 use liftbridge_partition::{MetadataUnavailable, classes};
 use liftbridge_types::BrokerId;
@@ -31,9 +33,12 @@ pub enum ChangeAccessError {
          and run `liftbridge-admin cluster upgrade finalize`", .0.join("`, `")
     )]
     OldServers(Vec<String>),
-    /// Some servers would not understand an action that a rule names.
+    /// Some servers would not understand an action or a token that a rule has.
     #[error(transparent)]
     NewAction(LevelNotReached),
+    /// A rule has `{user}` within a token.
+    #[error("`{{user}}` must be a whole token of the subject, as in `sensors.{{user}}.>`")]
+    PartialUserToken,
     /// The cluster cannot decide at the moment.
     #[error(transparent)]
     Metadata(MetadataUnavailable),
@@ -44,6 +49,7 @@ classes!(ChangeAccessError, metadata Metadata {
     Self::Rejected(AccessRejection { kind: RejectionKind::Exists, .. }) => Exists.because("exists"),
     Self::Rejected(AccessRejection { kind: RejectionKind::Outdated, .. }) => Fenced.because("outdated"),
     Self::Rejected(AccessRejection { kind: RejectionKind::TooMany, .. }) => WrongState.because("too-many"),
+    Self::PartialUserToken => Invalid.because("bad-subject"),
     Self::OldServers(_) | Self::NewAction(_) => WrongState.because("feature-level"),
 });
 
@@ -100,6 +106,9 @@ impl AccessCalls<'_> {
                 false => ChangeAccessError::OldServers(old_servers),
             }
         })?;
+        if let AccessChange::AddRules { rules, .. } = change.request() {
+            rules.iter().try_for_each(|rule| self.check_user_token(rule))?;
+        }
         let command = Command::ChangeAccess(Box::new(change.into_request()));
         self.broker.check_level(command.feature_level()).map_err(ChangeAccessError::NewAction)?;
         let reached = self.broker.reach_at(command).await;
@@ -107,6 +116,21 @@ impl AccessCalls<'_> {
             NotAgreed::Rejected(Rejection::Access(rejection)) => ChangeAccessError::Rejected(rejection),
             other => other.translate(ChangeAccessError::Metadata, |_| None),
         })
+    }
+
+    /// Only new rules are checked, because stored ones must stay valid.
+    fn check_user_token(self, rule: &Rule) -> Result<(), ChangeAccessError> {
+        // The text of a prefix ends with `*`. So `{user}*` is refused, which would give `dev1` the subjects of `dev10`.
+        let scope = rule.scope.to_string();
+        let mut tokens = scope.strip_prefix("subject:").unwrap_or_default().split('.');
+        if tokens.any(|token| token != "{user}" && token.contains("{user}")) {
+            return Err(ChangeAccessError::PartialUserToken);
+        }
+        // An older server would take the token literally, and so would not deny what such a rule denies.
+        if rule.has_user_token() {
+            self.broker.check_level(MQTT_LEVEL).map_err(ChangeAccessError::NewAction)?;
+        }
+        Ok(())
     }
 
     /// The servers that do not confirm within [`ACCESS_TIMEOUT`] that they use this version. Fenced servers are asked,

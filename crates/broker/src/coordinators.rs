@@ -7,6 +7,7 @@ use std::sync::Arc;
 use liftbridge_coordinator::{CoordinatorRuntime, SharedTables};
 use liftbridge_groups::cursors::Cursors;
 use liftbridge_groups::kafka::{GroupRules, Groups};
+use liftbridge_mqtt_state::{Retained, Sessions};
 use liftbridge_queues::Store;
 use liftbridge_transactions::Coordinator;
 
@@ -18,6 +19,8 @@ pub(crate) struct Coordinators {
     pub(crate) kafka_groups: CoordinatorRuntime<Groups>,
     pub(crate) transactions: CoordinatorRuntime<Coordinator>,
     pub(crate) queues: CoordinatorRuntime<Store>,
+    pub(crate) mqtt_sessions: CoordinatorRuntime<Sessions>,
+    pub(crate) mqtt_retained: CoordinatorRuntime<Retained>,
 }
 
 impl Coordinators {
@@ -30,6 +33,8 @@ impl Coordinators {
             cursors: CoordinatorRuntime::new(tables, |partition, _| Cursors::new(partition)),
             kafka_groups: CoordinatorRuntime::new(tables, move |_, now| Groups::new(rules.clone(), now)),
             transactions: CoordinatorRuntime::new(tables, move |_, now| Coordinator::new(limits, now)),
+            mqtt_sessions: CoordinatorRuntime::new(tables, |_, _| Sessions::default()),
+            mqtt_retained: CoordinatorRuntime::new(tables, |_, _| Retained::default()),
         }
     }
 }

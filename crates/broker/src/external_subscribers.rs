@@ -7,6 +7,7 @@ use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use liftbridge_partition::{PartitionRoute, PublishOutcome};
 use liftbridge_types::{AckPolicy, BrokerId, Message, StreamName, Subject};
 
@@ -34,6 +35,9 @@ pub trait ExternalSubscribers: fmt::Debug + Send + Sync + 'static {
     /// Publishes a message on `subject`. Streams of this cluster already have their copy. Must not wait for
     /// anything; the message may be lost.
     fn announce(&self, subject: &Subject, message: OutboundMessage<'_>);
+
+    /// The same for a bare payload, as an MQTT client has published it.
+    fn announce_payload(&self, subject: &str, payload: Bytes);
 
     /// Tells an inbox the outcome of a message at the partition of `route`. Must not wait for anything; the
     /// acknowledgement may be lost.

@@ -118,6 +118,7 @@ impl PeerInbox for Inbox {
                 Call::Take(it) => Answer::Take(broker.queues().take_here(it).await),
                 Call::Settle(it) => Answer::Settle(broker.queues().settle_here(it).await),
                 Call::Links(it) => Answer::Links(broker.links().answer_here(it.0).await),
+                Call::Mqtt(it) => Answer::Mqtt(broker.mqtt().answer_here(it).await),
                 Call::QueueProgress(it) => Answer::QueueProgress(broker.queues().progress_here(it).await),
                 Call::ChangeQueuePartition(it) => {
                     Answer::ChangeQueuePartition(broker.queues().change_partition_here(it).await)

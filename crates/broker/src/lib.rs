@@ -15,6 +15,7 @@
 //! | `coordinators`, `group_state`, `queue_state` | the machines of the internal streams; the members of groups; queues at work |
 //! | `schema_state` | the copy of the registry, and compiled schemas |
 //! | `balancing_state` | the settings of balancing, and how long each server has been away |
+//! | `mqtt_connections` | the MQTT connections of this server, for other servers to end |
 //! | `node`, `broker` | the parts of one running broker, and the handle on them |
 //! | `changes` | creates, alters, pauses, resumes and deletes streams |
 //! | `schemas` | the registry, and the checks of messages; it reads and writes `__schemas` like a client |
@@ -24,6 +25,7 @@
 //! | `read` | subscriptions, single reads, consumer groups, cursors |
 //! | `queues` | gives the messages of queues, stores their states, copies and replays dead letters |
 //! | `kafka` | what only the Kafka listener asks for: addresses, and the way to its groups |
+//! | `mqtt` | the way to MQTT's sessions and retained messages; wills; the queues of shared subscriptions |
 //! | `follow` | carries out what was committed to the metadata log, and keeps the session with the controller |
 //! | `access` | commits changes of rules, users and quotas, and tells the gate about them |
 //! | `inflows` | streams that the servers fill, and the one way of copied batches into them |
@@ -69,6 +71,8 @@ mod kafka;
 mod link_service;
 mod links;
 mod long_work;
+mod mqtt;
+mod mqtt_connections;
 mod node;
 mod own_streams;
 mod peers;
@@ -105,8 +109,8 @@ pub use archive::{
 };
 pub use archive_access::ArchiveConfig;
 pub use broker::{
-    AccessCalls, AdminCalls, Broker, CursorCalls, GroupCalls, KafkaCalls, LeadershipCalls, LinkCalls, OwnStreamCalls,
-    PublishCalls, QueueCalls, ReadCalls, SchemaCalls, StreamCalls, TransactionCalls,
+    AccessCalls, AdminCalls, Broker, CursorCalls, GroupCalls, KafkaCalls, LeadershipCalls, LinkCalls, MqttCalls,
+    OwnStreamCalls, PublishCalls, QueueCalls, ReadCalls, SchemaCalls, StreamCalls, TransactionCalls,
 };
 pub use changes::REPLICAS_DEFAULT;
 pub use cluster::{FrameInbox, PeerFrames};
@@ -154,6 +158,7 @@ pub use links::{
     ReplaysCopy, ReplaysOutcome, SharedLetters,
 };
 pub use long_work::run_long_work;
+pub use mqtt::{HeldSession, KickMqttSession, OpenedSession, TopicError, TopicStream};
 pub use own_streams::AuditStreamError;
 pub use peers::calls::{self, ProposeAnswer, StoredPosition};
 pub use peers::{Join, JoinAnswer, NoPeers, PeerError, PeerFuture, PeerInbox, Peers};

@@ -27,6 +27,7 @@ use crate::external_subscribers::ExternalSubscribers;
 use crate::group_state::{GroupReaders, MemberSessions};
 use crate::histories::Histories;
 use crate::link_service::LinkService;
+use crate::mqtt_connections::MqttConnections;
 use crate::peers::calls::{AskCommitted, Committed, OldestMessage, OldestTimes, ReadPosition};
 use crate::queue_state::ActiveQueues;
 use crate::reports::{CommittedOffsets, CommittedRanges, ShownSetting};
@@ -87,6 +88,7 @@ pub(crate) struct Node {
     /// Which members of consumer groups read the partitions led here.
     pub(crate) group_readers: Arc<GroupReaders>,
     pub(crate) queues: ActiveQueues,
+    pub(crate) mqtt_connections: MqttConnections,
     pub(crate) compute: ComputePool,
     pub(crate) schemas: crate::schema_state::SchemaState,
     /// The links to other clusters, once they run.

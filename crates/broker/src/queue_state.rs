@@ -5,6 +5,7 @@ mod active_queue;
 mod memory;
 mod partition_reader;
 mod read_buffers;
+pub(crate) mod topic_filter;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

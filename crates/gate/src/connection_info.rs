@@ -16,6 +16,8 @@ pub enum Protocol {
     Nats,
     /// Kafka's protocol.
     Kafka,
+    /// MQTT on its own port.
+    Mqtt,
 }
 
 /// How a client is connected.

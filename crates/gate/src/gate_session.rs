@@ -71,6 +71,7 @@ impl Gate {
             Protocol::Http => "http",
             Protocol::Nats => "nats",
             Protocol::Kafka => "kafka",
+            Protocol::Mqtt => "mqtt",
         };
         let resources = ConnectionResources::new(
             place,

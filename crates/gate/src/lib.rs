@@ -49,6 +49,7 @@ mod login;
 mod logins;
 mod meter;
 mod metrics;
+mod mqtt;
 mod needs;
 mod partition_subjects;
 mod pass;

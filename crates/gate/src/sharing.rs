@@ -27,6 +27,7 @@ impl Gate {
             Protocol::Grpc => Purpose { label: "grpc_connections", refusal: TOO_MANY },
             Protocol::Http => Purpose { label: "http_connections", refusal: TOO_MANY },
             Protocol::Kafka => Purpose { label: "kafka_connections", refusal: TOO_MANY },
+            Protocol::Mqtt => Purpose { label: "mqtt_connections", refusal: TOO_MANY },
             Protocol::Nats => Purpose {
                 label: "nats_connections",
                 refusal: "too many connections: close some, or raise `max_connections` of the NATS endpoint",

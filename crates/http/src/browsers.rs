@@ -113,6 +113,13 @@ impl Browsers {
         refused(format!("the origin {} is not in the server's `http.origins`", quoted(header_text(headers, "origin"))))
     }
 
+    /// Whether a request names this server as its origin, as Paho's clients do. No other site has such a page.
+    pub(super) fn has_own_origin(&self, request: &Request) -> bool {
+        let host = header_text(request.headers(), "host");
+        let origin = header_text(request.headers(), "origin").split_once("://");
+        origin.is_some_and(|(_, authority)| authority == host) && !host.is_empty() && self.is_own(host)
+    }
+
     fn is_own(&self, host: &str) -> bool {
         let Ok(authority) = host.parse::<Authority>() else { return host.is_empty() };
         let name = authority.host().to_ascii_lowercase();

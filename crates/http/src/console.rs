@@ -15,6 +15,7 @@ mod links;
 mod live;
 mod message_view;
 mod messages;
+mod mqtt;
 mod partitions;
 mod queues;
 mod schemas;
@@ -63,6 +64,7 @@ const FILES: &[(&str, &str)] = files![
     "stream_changes.js",
     "figures.js",
     "moves.js",
+    "mqtt.js",
     "users.js",
     "backups.js",
     "balancing.js",
@@ -173,6 +175,7 @@ async fn try_answer(console: &Console, request: Request) -> Result<Response, Ref
                 "dead" => queues::dead_letters(&call).await?,
                 "subjects" => schemas::list(&call).await?,
                 "schema" => schemas::describe(&call).await?,
+                "mqtt" => mqtt::sessions(&call).await?,
                 "links" => links::list(&call).await?,
                 "transactions" => transactions::open(&call).await?,
                 "access" => access::rules(&call)?,

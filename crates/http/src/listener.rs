@@ -11,6 +11,7 @@ use tokio::sync::SetOnce;
 
 use crate::console::{Console, ConsoleConfig};
 use crate::context::{Api, HttpApiConfig};
+use crate::mqtt_socket::ServeMqtt;
 use crate::serve::{HttpServer, HttpState, HttpTls, REFUSAL};
 
 /// The address of the HTTP listener, what it offers, and its limits.
@@ -27,6 +28,8 @@ pub struct HttpConfig {
     pub api: Option<HttpApiConfig>,
     /// The web console; `None` = there is none.
     pub console: Option<ConsoleConfig>,
+    /// MQTT over WebSocket; `None` = there is none.
+    pub mqtt: Option<ServeMqtt>,
     /// The server's certificates, if it has any.
     pub certificates: Option<Arc<Tls>>,
     /// How the listener uses them.
@@ -87,7 +90,7 @@ impl HttpListener {
             are_metrics_open,
             catch_up: Arc::default(),
         };
-        let server = HttpServer::new(state, config.api.map(new_api), console, tls);
+        let server = HttpServer::new(state, config.api.map(new_api), console, config.mqtt, tls);
         lifetime.tasks.spawn(listener.run(lifetime.clone(), server));
         Ok(bound)
     }

@@ -23,6 +23,7 @@ use tracing::debug;
 
 use crate::console::{self, Console};
 use crate::context::Api;
+use crate::mqtt_socket::{self, ServeMqtt};
 use crate::under_way::{ConnectionInUse, UnderWay};
 use crate::{api, health, metrics};
 
@@ -80,7 +81,13 @@ pub(crate) struct HttpServer {
 
 impl HttpServer {
     /// Routes that use `state`. `api` is `None` if publishing and reading are off.
-    pub(crate) fn new(state: HttpState, api: Option<Api>, console: Option<Console>, tls: HttpTls) -> Self {
+    pub(crate) fn new(
+        state: HttpState,
+        api: Option<Api>,
+        console: Option<Console>,
+        mqtt: Option<ServeMqtt>,
+        tls: HttpTls,
+    ) -> Self {
         let probes = Router::new()
             .route("/health", get(health::health))
             .route("/ready", get(health::ready))
@@ -94,7 +101,10 @@ impl HttpServer {
         let (probes, api) = (finished(probes), api.map(Arc::new));
         Self {
             gate: state.gate.clone(),
-            routes: probes.merge(console::routes(console)).merge(api::routes(api)),
+            routes: probes
+                .merge(console::routes(console))
+                .merge(mqtt_socket::routes(api.clone(), mqtt))
+                .merge(api::routes(api)),
             routes_without_certificate: (tls == HttpTls::Mutual).then(|| finished(without_certificate)),
         }
     }

@@ -16,6 +16,7 @@ use super::*;
 
 async fn bind(certificates: Option<Arc<Tls>>, gate: Gate, lifetime: &Lifetime) -> HttpListener {
     let config = HttpConfig {
+        mqtt: None,
         address: "127.0.0.1:0".to_owned(),
         connections_max: 16,
         counts_as_loopback: false,

@@ -26,7 +26,6 @@ mod refusal;
 mod router;
 mod session;
 mod shared_budget;
-mod subject_tree;
 mod subscribers;
 mod subscription;
 mod terms;

@@ -52,6 +52,12 @@ impl ExternalSubscribers for NatsSubscribers {
         self.network.publish(subject.as_str(), payload);
     }
 
+    fn announce_payload(&self, subject: &str, payload: Bytes) {
+        if self.network.has_interest(subject) {
+            self.network.publish(subject, payload);
+        }
+    }
+
     fn acknowledge(&self, inbox: &AckInbox, route: &Arc<PartitionRoute>, outcome: &PublishOutcome) {
         let AckInbox { inbox, correlation_id, subject, ack_policy } = inbox.clone();
         let subject = subject.as_deref().unwrap_or(route.partition_subject.as_str());

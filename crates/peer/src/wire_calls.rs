@@ -49,6 +49,7 @@ macro_rules! rpcs {
             QueueProgress fetch_queue_progress: liftbridge_queues::AskProgress;
             ChangeQueuePartition change_queue_partition: liftbridge_queues::ChangePartition;
             Links ask_links: liftbridge_broker::calls::AskLinks;
+            Mqtt ask_mqtt: liftbridge_mqtt_state::MqttCall;
         }
     };
 }
@@ -299,6 +300,20 @@ impl WireCall for liftbridge_broker::calls::AskLinks {
         |message| v1::LinkWords { message };
         |_, wire| Ok(Self(wire.message.unwrap_or_default()));
         |wire| Ok(wire.message);
+    }
+}
+
+impl WireCall for liftbridge_mqtt_state::MqttCall {
+    wire! { EncodedMqtt -> EncodedMqtt;
+        |call| v1::EncodedMqtt { value: liftbridge_mqtt_state::encode(&call) };
+        |answer| v1::EncodedMqtt { value: liftbridge_mqtt_state::encode(&answer) };
+        |_, wire| liftbridge_mqtt_state::decode(&wire.value).map_err(|_| Malformed { field: "value" });
+        |wire| liftbridge_mqtt_state::decode(&wire.value).map_err(|_| Malformed { field: "value" });
+    }
+
+    fn share(&self) -> Share<'_, Self::Answer> {
+        // An eviction waits for the last save of its connection.
+        Share::Clients(if matches!(self, Self::Evict(..)) { Queue::Requests } else { Queue::Decisions })
     }
 }
 

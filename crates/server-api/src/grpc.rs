@@ -24,6 +24,7 @@ mod kafka_groups;
 mod links;
 mod metadata;
 mod moves;
+mod mqtt_sessions;
 mod observed;
 mod operations;
 mod positions;

@@ -16,6 +16,7 @@ impl Arguments {
             ("--listen", "listen", text(&self.listen)),
             ("--port", "port", text(&self.port)),
             ("--http-listen", "http.listen", text(&self.http_listen)),
+            ("--mqtt-listen", "mqtt.listen", text(&self.mqtt_listen)),
             ("--kafka-listen", "kafka.listen", list(&self.kafka_listen)),
             ("--level", "logging.level", text(&self.level)),
             ("--tls-cert", "tls.cert", text(&self.tls_cert)),

@@ -19,6 +19,7 @@ mod keys;
 mod listed;
 mod malformed;
 mod master_keys;
+mod mqtt;
 mod nats;
 mod nats_file;
 mod nats_syntax;
@@ -52,6 +53,7 @@ use http::{api_limits, console, http, http_api, http_tls};
 use kafka::{Kafka, KafkaError, Surroundings};
 pub(crate) use listed::Listed;
 pub(crate) use master_keys::{KEY_VARIABLE, MasterKeySources};
+use mqtt::{Mqtt, MqttError};
 pub(crate) use nats::NatsError;
 pub(crate) use nats_file::NatsFile;
 pub(crate) use operations::{Logging, Stopping};
@@ -129,6 +131,8 @@ pub(crate) struct Config {
     pub(crate) nats: Option<AttachmentConfig>,
     /// `None` = there is no listener for Kafka's clients.
     pub(crate) kafka: Option<Kafka>,
+    /// `None` = there is no listener for MQTT's clients.
+    pub(crate) mqtt: Option<Mqtt>,
     pub(crate) schemas: Schemas,
     pub(crate) links: LinksConfig,
     /// Warnings for the operator, which are printed once logging has started.
@@ -159,6 +163,8 @@ pub(crate) enum ConfigError {
     Nats(#[from] NatsError),
     #[error(transparent)]
     Kafka(#[from] KafkaError),
+    #[error(transparent)]
+    Mqtt(#[from] MqttError),
     #[error(transparent)]
     Access(#[from] AccessError),
     #[error(transparent)]
@@ -219,8 +225,7 @@ impl Config {
         let server_id = server_id(&settings)?;
         let clustering = Clustering::new(&settings, server_id.as_ref())?;
         let (addresses, unnamed_host) = addresses(&settings, clustering.peers.as_ref())?;
-        let mut warnings = settings.warnings.clone();
-        warnings.extend(unnamed_host);
+        let mut warnings = Vec::from_iter(settings.warnings.iter().cloned().chain(unnamed_host));
         for key in ["clustering.raft.max.quorum.size", "clustering.raft.voters"] {
             warnings.extend(even_quorum(key, settings.number(key)));
         }
@@ -231,6 +236,7 @@ impl Config {
         Self {
             access: Access::new(&settings, &data_directory, variable(FIRST_USER_VARIABLE), &mut warnings)?,
             kafka: kafka(&settings, &addresses, &clustering, tls.is_some())?,
+            mqtt: Mqtt::new(&settings)?,
             console: console(&settings, &addresses)?,
             addresses,
             alternate_addresses: alternate_addresses::parse(&settings.list("alternate.addresses"))?,
@@ -286,6 +292,9 @@ impl Config {
         }
         if let Some(registry) = &self.schemas.listen {
             self.access.check_listener("schemas.listen", &registry.host, self.http_tls != HttpTls::None)?;
+        }
+        if let Some(Mqtt { config, has_tls }) = &self.mqtt {
+            self.access.check_listener("mqtt.listen", &config.address.host, *has_tls)?;
         }
         if let Some(Kafka { config, has_tls }) = &self.kafka {
             config

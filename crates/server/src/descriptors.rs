@@ -51,6 +51,8 @@ pub(crate) struct ConnectionShares {
     pub(crate) nats: usize,
     /// Connections of Kafka's clients.
     pub(crate) kafka: usize,
+    /// Connections of MQTT's clients.
+    pub(crate) mqtt: usize,
     /// Connections to the port of the schema registry.
     pub(crate) registry: usize,
 }
@@ -72,7 +74,7 @@ impl ConnectionShares {
                 "fewer connections than `limits.connections` are let in: half of the open files the process may have is kept for logs; raise its limit (`ulimit -n`, `LimitNOFILE=`)"
             );
         }
-        Self { api: configured.min(api), http, peers, nats: (limit / 4).max(1), kafka: 0, registry: 0 }
+        Self { api: configured.min(api), http, peers, nats: (limit / 4).max(1), kafka: 0, mqtt: 0, registry: 0 }
     }
 
     /// Divides the descriptors of the API between it and the Kafka listener. With enough of them, neither gets fewer
@@ -81,6 +83,14 @@ impl ConnectionShares {
         let each =
             limit.and_then(|limit| usize::try_from(limit / 4).ok()).map_or(self.api, |most| self.api.min(most.max(1)));
         Self { api: each, kafka: each, ..self }
+    }
+
+    /// Divides the same descriptors once more, for the MQTT listener.
+    pub(crate) fn with_mqtt(self, limit: Option<u64>) -> Self {
+        let listener_count = if self.kafka > 0 { 3 } else { 2 };
+        let most = limit.and_then(|limit| usize::try_from(limit / 2 / listener_count).ok()).unwrap_or(usize::MAX);
+        let each = self.api.min(most.max(1));
+        Self { api: each, kafka: self.kafka.min(each), mqtt: each, ..self }
     }
 
     /// Divides the descriptors of HTTP between its listener and that of the schema registry, in the same way.

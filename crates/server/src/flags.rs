@@ -29,6 +29,9 @@ pub(crate) struct Arguments {
     /// `kafka.listen`: address for Kafka's clients, or `on` for 127.0.0.1:9092.
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) kafka_listen: Vec<String>,
+    /// `mqtt.listen`: address for MQTT's clients, or `on` for 127.0.0.1:1883.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) mqtt_listen: Option<String>,
     /// `logging.level`: debug, info, warn or error.
     #[arg(short, long, value_name = "LEVEL")]
     pub(crate) level: Option<String>,

@@ -27,6 +27,8 @@ pub struct Addresses {
     pub nats: Option<SocketAddr>,
     /// For Kafka's clients.
     pub kafka: Vec<SocketAddr>,
+    /// For MQTT's clients.
+    pub mqtt: Option<SocketAddr>,
     /// For the clients of the schema registry, if it has a port of its own.
     pub schemas: Option<SocketAddr>,
 }

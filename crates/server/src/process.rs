@@ -27,9 +27,10 @@ use liftbridge_broker::{ActivityConfig, Broker, BrokerConfig, RELEASE};
 use liftbridge_commitlog::{DirectoryLock, DiskVolume, KeyRing};
 use liftbridge_diagnostics::{Diagnostics as _, Inspector, MetricsPage, RecorderInstalled};
 use liftbridge_gate::Gate;
-use liftbridge_http::{HttpConfig, HttpListener, HttpTls};
+use liftbridge_http::{HttpConfig, HttpListener, HttpTls, ServeMqtt};
 use liftbridge_kafka::{CurrentTls, GroupRules, KafkaConfig, KafkaListener};
 use liftbridge_listener::Tls;
+use liftbridge_mqtt::MqttListener;
 use liftbridge_server_api::{Server, ServerConfig, activity_event};
 use liftbridge_types::{BrokerId, HostPort};
 use liftbridge_version::REVISION;
@@ -97,6 +98,7 @@ pub(crate) fn run(
     let shares =
         ConnectionShares::new(config.connections_max, config.http_api.is_some() || config.console.is_some(), limit);
     let shares = if config.kafka.is_some() { shares.with_kafka(limit) } else { shares };
+    let shares = if config.mqtt.is_some() { shares.with_mqtt(limit) } else { shares };
     let shares = if config.schemas.listen.is_some() { shares.with_registry(limit) } else { shares };
     let prepared =
         Prepared { config, process, arguments, keys, shares, log_files_max: descriptors::share_of_logs(limit) };
@@ -148,22 +150,18 @@ async fn start_and_serve(prepared: Prepared, mut supervisor: Supervisor) -> Resu
     process.watch_certificate("client", tls.clone());
     process.watch_certificate("peer", peers.as_ref().and_then(PeerListener::tls));
     let inspector = Inspector::new(metrics_page()?, Arc::clone(&process) as _);
+    let mqtt = bind_mqtt(&config, tls.clone()).await?;
     let ApiListeners { server, http, registry } =
-        bind_grpc_and_http(&config, shares, tls.clone(), guard.gate.clone(), inspector).await?;
+        bind_grpc_and_http(&config, shares, tls.clone(), guard.gate.clone(), inspector, mqtt.as_ref()).await?;
     let nats = NatsEndpoint::bind(&config, tls.clone(), shares.nats, peers.as_ref(), guard.gate.clone()).await?;
     let kafka = bind_kafka(&config, tls.clone(), shares.kafka).await?;
-    let mut edges = Edges { server, http, registry, peers, nats, kafka, tls, guard };
+    let mut edges = Edges { server, http, registry, peers, nats, kafka, mqtt, tls, guard };
     let broker_config =
         BrokerConfig { keys, schemas, log_files_max, ..broker_config(&config, &edges.server, edges.peers.as_ref()) };
     let Some(broker) = start_broker(broker_config, &config, &mut lock, &mut edges, &mut supervisor).await? else {
         return Ok(());
     };
-    if let Some(configured) = config.server_id.as_ref().filter(|id| *id != broker.id()) {
-        warn!(stored = %broker.id(), %configured, "using the server id stored in the data directory instead of the configured one");
-    }
-    if config.alternate_addresses.leave_out(broker.id().as_str()) {
-        warn!(id = %broker.id(), "`alternate.addresses` has no entry with this server's id, so clients in the other network are told its usual address");
-    }
+    warn_about_id(&config, broker.id());
     privacy::hide_present_files(&config, &broker.cluster_id());
     let shown = Arc::clone(&process);
     broker.admin().report_settings(move || shown.settings());
@@ -178,6 +176,9 @@ async fn start_and_serve(prepared: Prepared, mut supervisor: Supervisor) -> Resu
     edges.serve(&broker).await;
     if let Some(kafka) = &mut edges.kafka {
         kafka.serve(&broker, edges.guard.gate.clone()).await;
+    }
+    if let Some(mqtt) = &mut edges.mqtt {
+        mqtt.serve(&broker, edges.guard.gate.clone(), shares.mqtt);
     }
     drop(starting);
     if let Some(url) = console_url(&config, &edges) {
@@ -251,6 +252,21 @@ async fn bind_kafka(
     Ok(Some(KafkaListener::bind(KafkaConfig { connections_max, ..kafka.config.clone() }, tls).await?))
 }
 
+async fn bind_mqtt(config: &Config, tls: Option<Arc<Tls>>) -> Result<Option<MqttListener>, StartError> {
+    let Some(mqtt) = &config.mqtt else { return Ok(None) };
+    let tls = tls.filter(|_| mqtt.has_tls).map(|tls| Arc::new(move || tls.current()) as CurrentTls);
+    Ok(Some(MqttListener::bind(mqtt.config.clone(), tls).await?))
+}
+
+fn warn_about_id(config: &Config, id: &BrokerId) {
+    if let Some(configured) = config.server_id.as_ref().filter(|configured| *configured != id) {
+        warn!(stored = %id, %configured, "using the server id stored in the data directory instead of the configured one");
+    }
+    if config.alternate_addresses.leave_out(id.as_str()) {
+        warn!(%id, "`alternate.addresses` has no entry with this server's id, so clients in the other network are told its usual address");
+    }
+}
+
 fn lock_data_directory(config: &Config) -> Result<DirectoryLock, StartError> {
     let directory = &config.data_directory;
     let unusable = |error| StartError::DataDirectory { directory: directory.clone(), error };
@@ -283,6 +299,7 @@ async fn bind_grpc_and_http(
     tls: Option<Arc<Tls>>,
     gate: Gate,
     inspector: Arc<Inspector>,
+    mqtt: Option<&MqttListener>,
 ) -> Result<ApiListeners, StartError> {
     let grpc = ServerConfig {
         grpc_address: bindable(&config.addresses.bind),
@@ -302,6 +319,7 @@ async fn bind_grpc_and_http(
         counts_as_loopback: config.http_counts_as_loopback,
         api: config.http_api.clone(),
         console: config.console.clone(),
+        mqtt: mqtt.map(MqttListener::service).map(|it| ServeMqtt(Arc::new(move |pipe, client| it.serve(pipe, client)))),
         certificates: tls.clone(),
         tls: config.http_tls,
         message_bytes_max: config.message_bytes_max,
@@ -394,18 +412,20 @@ fn announce(how: &str, config: &Config, edges: &Edges, supervisor: &Supervisor) 
         peer: edges.peers.as_ref().map(|peers| peers.network.address()),
         nats: edges.nats.as_ref().map(|nats| nats.endpoint.address()),
         kafka: edges.kafka.iter().flat_map(KafkaListener::addresses).copied().collect(),
+        mqtt: edges.mqtt.as_ref().map(MqttListener::address),
         schemas: edges.registry.as_ref().map(HttpListener::address),
     };
     if let Supervisor::Caller { listening, .. } = supervisor {
         // The caller waits only for the first of these.
         return drop(listening.send(addresses));
     }
-    let Addresses { grpc, http, peer, nats, kafka, schemas } = addresses;
+    let Addresses { grpc, http, peer, nats, kafka, mqtt, schemas } = addresses;
     let http = http.map_or_else(|| "off".to_owned(), |address| address.to_string());
     let named = |name: &str, address: &SocketAddr| format!(" {name}={address}");
     let (peer, nats) = (peer.iter().map(|it| named("peer", it)), nats.iter().map(|it| named("nats", it)));
     let (kafka, schemas) = (kafka.iter().map(|it| named("kafka", it)), schemas.iter().map(|it| named("schemas", it)));
-    let others: String = peer.chain(nats).chain(kafka).chain(schemas).collect();
+    let others: String =
+        peer.chain(nats).chain(kafka).chain(schemas).chain(mqtt.iter().map(|it| named("mqtt", it))).collect();
     let mut stdout = std::io::stdout();
     let line = format!("{how}: grpc={grpc} http={http}{others} data={}", config.data_directory.display());
     systemd::status(&line);

@@ -119,6 +119,26 @@ rows! {
         was_free: true,
         sync: Some(SyncPolicy::Commit),
     };
+
+    /// The sessions of MQTT's clients.
+    MQTT_SESSIONS = InternalStream {
+        name: "__mqtt",
+        partitions: 8,
+        replicas: 3,
+        keeps: Keeps::Table,
+        was_free: true,
+        sync: Some(SyncPolicy::Commit),
+    };
+
+    /// MQTT's retained messages. They are in one partition, because a topic filter can match any of them.
+    MQTT_RETAINED = InternalStream {
+        name: "__mqtt_retained",
+        partitions: 1,
+        replicas: 3,
+        keeps: Keeps::Table,
+        was_free: true,
+        sync: Some(SyncPolicy::Commit),
+    };
 }
 
 /// The row with this name.

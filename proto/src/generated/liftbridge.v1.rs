@@ -7018,6 +7018,59 @@ pub struct ReleaseProducerNamesResponse {
     #[prost(uint32, tag = "1")]
     pub count: u32,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListMqttSessionsRequest {
+    /// Only sessions whose user or client id contains this text.
+    #[prost(string, tag = "1")]
+    pub find: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListMqttSessionsResponse {
+    /// The first 1,000. Sessions that wait or have missed messages come first.
+    #[prost(message, repeated, tag = "1")]
+    pub sessions: ::prost::alloc::vec::Vec<MqttSession>,
+    /// The number of all sessions that were found.
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MqttSession {
+    /// Absent for a client without a login.
+    #[prost(string, optional, tag = "1")]
+    pub user: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, tag = "2")]
+    pub client_id: ::prost::alloc::string::String,
+    /// The server that has its connection. Absent while the client is away.
+    #[prost(string, optional, tag = "3")]
+    pub server: ::core::option::Option<::prost::alloc::string::String>,
+    /// Its first topic filters, up to about 1 KiB.
+    #[prost(string, repeated, tag = "4")]
+    pub filters: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "5")]
+    pub filter_count: u64,
+    /// The offsets that it has not passed, including those of other topics. Absent if that is not known.
+    #[prost(uint64, optional, tag = "6")]
+    pub lag: ::core::option::Option<u64>,
+    /// The offsets that were removed before it passed them, and the messages that the rules have withheld.
+    #[prost(uint64, tag = "7")]
+    pub missed: u64,
+    /// Absent while the client is connected.
+    #[prost(uint64, optional, tag = "8")]
+    pub expires_in_seconds: ::core::option::Option<u64>,
+    /// Why its next messages cannot be read.
+    #[prost(string, optional, tag = "9")]
+    pub trouble: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KickMqttSessionRequest {
+    /// Absent for a client without a login.
+    #[prost(string, optional, tag = "1")]
+    pub user: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, tag = "2")]
+    pub client_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KickMqttSessionResponse {}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum UpgradeState {
@@ -7583,6 +7636,56 @@ pub mod operations_client {
                 .insert(GrpcMethod::new("liftbridge.v1.Operations", "SetBalancing"));
             self.inner.unary(req, path, codec).await
         }
+        /// The sessions of MQTT's clients, by user and client id.
+        pub async fn list_mqtt_sessions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListMqttSessionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListMqttSessionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/ListMqttSessions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "ListMqttSessions"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Closes the connection of an MQTT session, publishes its will, and deletes it. NOT_FOUND: there is no such session.
+        pub async fn kick_mqtt_session(
+            &mut self,
+            request: impl tonic::IntoRequest<super::KickMqttSessionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::KickMqttSessionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/KickMqttSession",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "KickMqttSession"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -7736,6 +7839,22 @@ pub mod operations_server {
             request: tonic::Request<super::SetBalancingRequest>,
         ) -> std::result::Result<
             tonic::Response<super::BalancingSettings>,
+            tonic::Status,
+        >;
+        /// The sessions of MQTT's clients, by user and client id.
+        async fn list_mqtt_sessions(
+            &self,
+            request: tonic::Request<super::ListMqttSessionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListMqttSessionsResponse>,
+            tonic::Status,
+        >;
+        /// Closes the connection of an MQTT session, publishes its will, and deletes it. NOT_FOUND: there is no such session.
+        async fn kick_mqtt_session(
+            &self,
+            request: tonic::Request<super::KickMqttSessionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::KickMqttSessionResponse>,
             tonic::Status,
         >;
     }
@@ -8567,6 +8686,96 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SetBalancingSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Operations/ListMqttSessions" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListMqttSessionsSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::ListMqttSessionsRequest>
+                    for ListMqttSessionsSvc<T> {
+                        type Response = super::ListMqttSessionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListMqttSessionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::list_mqtt_sessions(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListMqttSessionsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Operations/KickMqttSession" => {
+                    #[allow(non_camel_case_types)]
+                    struct KickMqttSessionSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::KickMqttSessionRequest>
+                    for KickMqttSessionSvc<T> {
+                        type Response = super::KickMqttSessionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::KickMqttSessionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::kick_mqtt_session(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = KickMqttSessionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -12455,6 +12664,12 @@ pub struct LinkWords {
     #[prost(bytes = "bytes", optional, tag = "1")]
     pub message: ::core::option::Option<::prost::bytes::Bytes>,
 }
+/// A call or its answer, encoded like the records of `__mqtt` (docs/internals/mqtt.md).
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EncodedMqtt {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub value: ::prost::bytes::Bytes,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ForwardedAckPolicy {
@@ -13680,6 +13895,28 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "AskLinks"));
             self.inner.unary(req, path, codec).await
         }
+        /// A call about MQTT's sessions, retained messages or connections. Needs feature level 22.
+        pub async fn ask_mqtt(
+            &mut self,
+            request: impl tonic::IntoRequest<super::EncodedMqtt>,
+        ) -> std::result::Result<tonic::Response<super::EncodedMqtt>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/AskMqtt",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "AskMqtt"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Messages on behalf of the clients of another server, for partitions led here. Answered in the order in which
         /// outcomes are known.
         pub async fn publish(
@@ -13895,6 +14132,11 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::LinkWords>,
         ) -> std::result::Result<tonic::Response<super::LinkWords>, tonic::Status>;
+        /// A call about MQTT's sessions, retained messages or connections. Needs feature level 22.
+        async fn ask_mqtt(
+            &self,
+            request: tonic::Request<super::EncodedMqtt>,
+        ) -> std::result::Result<tonic::Response<super::EncodedMqtt>, tonic::Status>;
         /// Server streaming response type for the Publish method.
         type PublishStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ForwardedOutcome, tonic::Status>,
@@ -15232,6 +15474,49 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AskLinksSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/AskMqtt" => {
+                    #[allow(non_camel_case_types)]
+                    struct AskMqttSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::EncodedMqtt>
+                    for AskMqttSvc<T> {
+                        type Response = super::EncodedMqtt;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::EncodedMqtt>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::ask_mqtt(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AskMqttSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -17,6 +17,7 @@ mod http;
 mod links;
 mod log_tools;
 mod misbehaving;
+mod mqtt;
 mod nats;
 mod nats_endpoint;
 mod one_program;

@@ -24,6 +24,7 @@ pub(super) const LAYERS: &[Layer] = &[
     // Each commit compiles its users again, so only the crates at the top may use it.
     Layer { name: "liftbridge-version", may_use: MayUse::Only(&[]), never: &[] },
     Layer { name: "liftbridge-errors", may_use: MayUse::Only(&["liftbridge-types"]), never: &["tokio", "tonic"] },
+    Layer { name: "liftbridge-subject-tree", may_use: MayUse::Only(&[]), never: &["tokio"] },
     Layer { name: "liftbridge-proto", may_use: MayUse::Only(&[]), never: &["axum"] },
     Layer { name: "liftbridge-tls", may_use: MayUse::Only(&[]), never: &["tokio", "tonic", "axum", "hyper"] },
     Layer {
@@ -188,8 +189,20 @@ pub(super) const LAYERS: &[Layer] = &[
         never: &["tokio", "tonic", "prost", "axum", "hyper", "raft", "rand"],
     },
     Layer {
+        name: "liftbridge-mqtt-state",
+        may_use: MayUse::Only(&[
+            "liftbridge-types",
+            "liftbridge-errors",
+            "liftbridge-auth",
+            "liftbridge-commitlog",
+            "liftbridge-coordinator",
+        ]),
+        never: &["tokio", "tonic", "prost", "axum", "hyper", "raft", "rand"],
+    },
+    Layer {
         name: "liftbridge-broker",
         may_use: MayUse::Only(&[
+            "liftbridge-mqtt-state",
             "liftbridge-queues",
             "liftbridge-transactions",
             "liftbridge-coordinator",
@@ -224,6 +237,7 @@ pub(super) const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-nats",
         may_use: MayUse::Only(&[
+            "liftbridge-subject-tree",
             "liftbridge-pool",
             "liftbridge-gate",
             "liftbridge-types",
@@ -247,6 +261,20 @@ pub(super) const LAYERS: &[Layer] = &[
             "liftbridge-commitlog",
             "liftbridge-broker",
             "liftbridge-kafka-codec",
+        ]),
+        never: &["tonic", "prost", "axum", "hyper", "raft"],
+    },
+    Layer {
+        name: "liftbridge-mqtt",
+        may_use: MayUse::Only(&[
+            "liftbridge-types",
+            "liftbridge-auth",
+            "liftbridge-pool",
+            "liftbridge-subject-tree",
+            "liftbridge-queues",
+            "liftbridge-mqtt-state",
+            "liftbridge-broker",
+            "liftbridge-gate",
         ]),
         never: &["tonic", "prost", "axum", "hyper", "raft"],
     },
@@ -281,6 +309,7 @@ pub(super) const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-peer",
         may_use: MayUse::Only(&[
+            "liftbridge-mqtt-state",
             "liftbridge-queues",
             "liftbridge-transactions",
             "liftbridge-auth",
@@ -367,6 +396,7 @@ pub(super) const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-server",
         may_use: MayUse::Only(&[
+            "liftbridge-mqtt",
             "liftbridge-transactions",
             "liftbridge-audit",
             "liftbridge-auth",

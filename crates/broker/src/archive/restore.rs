@@ -1,6 +1,7 @@
 //! Creates streams from an archive. `state` reads and `plan` checks, this file changes the cluster, and `positions`,
 //! `queues`, `schemas` and `rights` add the rest.
 
+mod mqtt;
 mod plan;
 mod positions;
 mod queues;

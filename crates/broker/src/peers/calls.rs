@@ -12,6 +12,7 @@ use liftbridge_groups::cursors::{
 use liftbridge_groups::kafka::{KafkaGroupsError, KafkaOffsetChanges};
 use liftbridge_groups::members::UnreadPartitions;
 use liftbridge_metadata_raft::{Command, Heartbeat, HeartbeatAnswer, LogIndex, Rejection};
+use liftbridge_mqtt_state::{MqttAnswer, MqttCall, MqttError};
 use liftbridge_queues::{
     AskProgress, ChangePartition, Delivery, LeaderProgress, PartitionChanged, QueueError, RangeResult, SettleTickets,
     StoreAnswer, StoreCall, Take,
@@ -303,4 +304,5 @@ calls! {
     // The partition is loaded, its messages are read, and then the change is committed.
     ChangeQueuePartition(ChangePartition) -> Result<PartitionChanged, QueueError>, |_| Duration::from_secs(20);
     Links(AskLinks) -> Option<Bytes>, |_| SURVEY;
+    Mqtt(MqttCall) -> Result<MqttAnswer, MqttError>, |_| COMMITS;
 }

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::active_queue::{ActiveQueue, QueueInner};
 use super::partition_reader::{PartitionReader, RETRY_READ_BYTES, Unreadable};
+use super::topic_filter::TopicFilter;
 
 /// The most buffers of a queue. Workers empty a buffer before they go on to another partition.
 const BUFFERS_MAX: usize = 8;
@@ -136,7 +137,7 @@ impl QueueInner {
         if let Some(position) =
             self.buffers.iter().position(|slot| slot.stream_partition == offer.stream_partition && answers(slot))
         {
-            let taken = self.take_from(position, &offer, goal);
+            let taken = self.take_from(position, reader.partition.route().stream.as_str(), &offer, goal);
             return taken.unwrap_or_else(|error| self.postpone(&offer, error));
         }
 
@@ -163,7 +164,7 @@ impl QueueInner {
         })
     }
 
-    fn take_from(&mut self, position: usize, offer: &Offer, goal: Goal) -> Result<TakeStep, Unreadable> {
+    fn take_from(&mut self, position: usize, stream: &str, offer: &Offer, goal: Goal) -> Result<TakeStep, Unreadable> {
         let buffer = match &mut self.buffers[position].content {
             None => return Ok(TakeStep::Reading),
             Some(BufferContent { buffer: Ok(buffer), .. }) => buffer,
@@ -185,7 +186,11 @@ impl QueueInner {
             return Ok(TakeStep::Full);
         }
 
-        let slice = LogSlice::of(&batch, self.dispatcher.detail_for(offer))?;
+        let detail = self.dispatcher.detail_for(offer);
+        let slice = match TopicFilter::of(&self.queue) {
+            Some(filter) => filter.slice(stream, &batch, detail)?,
+            None => LogSlice::of(&batch, detail)?,
+        };
         let Goal::Deliver { worker, want, .. } = goal else {
             self.dispatcher.look(offer, &slice);
             return Ok(TakeStep::Again);

@@ -116,6 +116,20 @@ impl Broker {
     }
 }
 
+/// A server that a cluster refuses takes back the identity that it has just written.
+async fn join_or_take_back(config: &BrokerConfig, identity: &Identity) -> Result<Option<Membership>, StartError> {
+    let joined = maybe_join(config, identity).await;
+    if matches!(joined, Err(StartError::Refused { .. })) {
+        let identity = identity.clone();
+        let take_back = move |config: &BrokerConfig| {
+            identity.take_back(&*config.volume);
+            Ok(())
+        };
+        on_a_thread(config, take_back).await?;
+    }
+    joined
+}
+
 /// Steps 1 to 3. Afterwards the node can be asked what it knows. It has no partition open. `observe` sees each change
 /// of the metadata before it is carried out.
 pub(crate) async fn begin_node(
@@ -126,17 +140,7 @@ pub(crate) async fn begin_node(
     let disk = Arc::<DiskWatch>::default();
     let config = BrokerConfig { volume: disk.watch(config.volume), ..config };
     let identity = on_a_thread(&config, identify).await?;
-    let membership = match maybe_join(&config, &identity).await {
-        Err(error @ StartError::Refused { .. }) => {
-            let take_back = move |config: &BrokerConfig| {
-                identity.take_back(&*config.volume);
-                Ok(())
-            };
-            on_a_thread(&config, take_back).await?;
-            return Err(error);
-        }
-        joined => joined?,
-    };
+    let membership = join_or_take_back(&config, &identity).await?;
     let (deliver, applied) = mpsc::channel(DECISIONS_WAITING_MAX);
     // The receiver is gone only if the broker is gone. Then nothing is carried out any more.
     let deliver = move |applied| {
@@ -169,6 +173,7 @@ pub(crate) async fn begin_node(
         memberships: Default::default(),
         group_readers: Arc::default(),
         queues: crate::queue_state::ActiveQueues::new(config.queues_bytes_max),
+        mqtt_connections: Default::default(),
         schemas: crate::schema_state::SchemaState::new(config.schemas.clone()),
         compute: compute_pool(),
         access: AccessNotifier::default(),
@@ -221,6 +226,7 @@ impl Start {
         tokio::spawn(tell_of_the_unread(Arc::downgrade(&node)));
         tokio::spawn(crate::transactions::watch_transactions(Arc::downgrade(&node)));
         tokio::spawn(crate::queues::maintain_stores(Arc::downgrade(&node)));
+        tokio::spawn(crate::mqtt::maintain_sessions(Arc::downgrade(&node)));
         tokio::spawn(crate::schemas::follow_schemas(Arc::downgrade(&node)));
         tokio::spawn(crate::own_streams::reclaim_internal_streams(Arc::downgrade(&node)));
         tokio::spawn(give_back_leaderships(Arc::downgrade(&node)));

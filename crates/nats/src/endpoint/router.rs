@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use liftbridge_gate::Gate;
+use liftbridge_subject_tree::{ListIndex, SubjectTree, TreeEntry, is_literal};
 use liftbridge_types::BrokerId;
 use parking_lot::RwLock;
 
-use crate::endpoint::subject_tree::{ListIndex, SubjectTree, TreeEntry, is_literal};
 use crate::endpoint::subscription::Subscription;
 
 /// The memory in which one publisher remembers its routes. It is enough for more than a thousand subjects.

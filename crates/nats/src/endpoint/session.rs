@@ -14,6 +14,7 @@ use futures_util::future::BoxFuture;
 use liftbridge_auth::Action;
 use liftbridge_gate::{Caller, Delay, Gate, GateSession, Need};
 use liftbridge_pool::Pool;
+use liftbridge_subject_tree::is_legal;
 use tracing::debug;
 
 use crate::endpoint::authorization::ClientCredentials;
@@ -25,7 +26,6 @@ use crate::endpoint::metrics::Refused;
 use crate::endpoint::operation::{self, Next, Operation};
 use crate::endpoint::refusal::Refusal;
 use crate::endpoint::shared_budget::Share;
-use crate::endpoint::subject_tree::is_legal;
 use crate::endpoint::subscription::{Client, Subscription};
 use crate::endpoint::terms::Terms;
 use crate::endpoint::violation::Violation;

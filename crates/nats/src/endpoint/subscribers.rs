@@ -2,12 +2,12 @@
 //! not stored again.
 
 use bytes::Bytes;
+use liftbridge_subject_tree::is_legal;
 use parking_lot::Mutex;
 
 use crate::Network;
 use crate::endpoint::dispatcher::{Dispatch, Dispatcher};
 use crate::endpoint::message::Message;
-use crate::endpoint::subject_tree::is_legal;
 use crate::words::LINE_BYTES_MAX;
 
 /// The subscribers of this endpoint and of the cluster's other ones.

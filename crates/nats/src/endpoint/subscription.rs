@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use liftbridge_auth::Action;
 use liftbridge_gate::{Caller, Need};
+use liftbridge_subject_tree::ListIndex;
 use parking_lot::Mutex;
 
 use crate::Sender;
 use crate::endpoint::message::Message;
 use crate::endpoint::outbox::{Outbox, Pushed};
 use crate::endpoint::permissions::Permissions;
-use crate::endpoint::subject_tree::ListIndex;
 
 /// The memory of a subscription without its texts and subject tokens: the subscription itself, its entry in the
 /// client's table, and its entry in the table of interest that other servers are told.

@@ -188,7 +188,11 @@ impl StreamPolicy {
         }
     }
 
-    pub(super) fn check_message(&self, message: &Message) -> Result<(), PublishError> {
+    /// Checks the size and the headers of a client's message.
+    ///
+    /// # Errors
+    /// What the partition would answer.
+    pub fn check_message(&self, message: &Message) -> Result<(), PublishError> {
         self.content.check(message.into())?;
         check_headers(message)
     }

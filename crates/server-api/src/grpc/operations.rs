@@ -40,6 +40,8 @@ calls! {
     "TrimStream" trim_stream on_trim_stream(TrimStreamRequest) -> PartitionMoves;
     "StreamDefaults" stream_defaults on_stream_defaults(StreamDefaultsRequest) -> StreamDefaultsResponse;
     "MeasureStreams" measure_streams on_measure_streams(MeasureStreamsRequest) -> MeasureStreamsResponse;
+    "ListMqttSessions" list_mqtt_sessions on_list_mqtt_sessions(ListMqttSessionsRequest) -> ListMqttSessionsResponse;
+    "KickMqttSession" kick_mqtt_session on_kick_mqtt_session(KickMqttSessionRequest) -> KickMqttSessionResponse;
     "ListMoves" list_moves on_list_moves(ListMovesRequest) -> ListMovesResponse;
     "CancelMoves" cancel_moves on_cancel_moves(CancelMovesRequest) -> MoveReplicasResponse;
     "DescribeBalancing" describe_balancing on_describe_balancing(DescribeBalancingRequest) -> DescribeBalancingResponse;

@@ -11,6 +11,7 @@ mod declaration;
 mod kafka;
 mod links;
 mod logging;
+mod mqtt;
 mod nats;
 mod operations;
 mod own_streams;
@@ -43,6 +44,7 @@ pub(super) const TOPICS: &[Topic] = &[
     Topic { title: "Clustering", keys: clustering::KEYS },
     Topic { title: "NATS", keys: nats::KEYS },
     Topic { title: "Kafka", keys: kafka::KEYS },
+    Topic { title: "MQTT", keys: mqtt::KEYS },
     Topic { title: "Schemas", keys: schemas::KEYS },
     Topic { title: "Links to other clusters", keys: links::KEYS },
     Topic { title: "Cursors, groups and activity", keys: own_streams::KEYS },

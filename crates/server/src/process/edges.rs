@@ -7,6 +7,7 @@ use liftbridge_broker::Broker;
 use liftbridge_http::HttpListener;
 use liftbridge_kafka::KafkaListener;
 use liftbridge_listener::Tls;
+use liftbridge_mqtt::MqttListener;
 use liftbridge_server_api::Server;
 
 use super::guard::Guard;
@@ -23,6 +24,7 @@ pub(super) struct Edges {
     pub(super) peers: Option<PeerListener>,
     pub(super) nats: Option<NatsEndpoint>,
     pub(super) kafka: Option<KafkaListener>,
+    pub(super) mqtt: Option<MqttListener>,
     /// The certificates of the server's own listeners.
     pub(super) tls: Option<Arc<Tls>>,
     pub(super) guard: Guard,
@@ -43,9 +45,15 @@ impl Edges {
                 nats.endpoint.stop(grace).await;
             }
         };
-        tokio::join!(self.server.stop(grace), nats, self.stop_kafka(grace));
+        tokio::join!(self.server.stop(grace), nats, self.stop_kafka(grace), self.stop_mqtt(grace));
         if let Some(peers) = &self.peers {
             peers.network.stop(grace).await;
+        }
+    }
+
+    pub(super) async fn stop_mqtt(&self, grace: Duration) {
+        if let Some(mqtt) = &self.mqtt {
+            mqtt.stop(grace).await;
         }
     }
 

@@ -42,6 +42,8 @@ pub(crate) enum StartError {
     NatsEndpoint(#[from] EndpointError),
     #[error("{0}; set `kafka.listen` to a free address of this machine")]
     Kafka(#[from] liftbridge_kafka::BindError),
+    #[error("{0}; set `mqtt.listen` to a free address of this machine")]
+    Mqtt(#[from] liftbridge_mqtt::BindError),
     #[error("{0}; set `schemas.listen` to a free address of this machine")]
     RegistryBind(BindError),
     #[error("{0}; see the settings that begin with `schemas`")]

@@ -62,6 +62,8 @@ async fn gracefully(edges: &Edges, nats_servers: NatsServers, broker: &Broker, h
     let grace = how.timeout / 3;
     let client_grace = CLIENT_GRACE.min(grace / 2);
     edges.server.begin_to_leave().await;
+    // The sessions must be saved before the cluster counts this server as gone, or their last acks would be lost.
+    edges.stop_mqtt(client_grace).await;
     broker.leaderships().transfer_leaderships_in_steps(how.pace).await;
     broker.leaderships().transfer_leaderships().await;
     edges.server.begin_stop().await;

@@ -112,6 +112,8 @@ fn operations_cases() -> Vec<Case> {
         ("DescribeServers", Vec::new(), &["ClusterStatus cluster"]),
         ("FinalizeUpgrade", Vec::new(), maintain),
         ("SetMaintenance", message!(v1::SetMaintenanceRequest { server: "none" }), maintain),
+        ("ListMqttSessions", Vec::new(), &["Diagnose cluster"]),
+        ("KickMqttSession", Vec::new(), &["MaintainCluster cluster"]),
         ("ListMoves", Vec::new(), &["ClusterStatus cluster"]),
         ("CancelMoves", Vec::new(), &["MoveReplicas cluster"]),
         ("CancelMoves", message!(v1::CancelMovesRequest { stream: "s".to_owned() }), &["MoveReplicas stream:s"]),

@@ -7,12 +7,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use liftbridge_commitlog::{Record, kafka_time};
+use liftbridge_coordinator::{Machine, Millis};
 use liftbridge_groups::cursors::{CursorName, stored_cursor};
 use liftbridge_groups::kafka::{
     KafkaGroupsError, KafkaOffsetChange, KafkaOffsetChanges, OffsetSource, partition_of_kafka_group,
 };
 use liftbridge_metadata_raft::CataloguedCursor;
 use liftbridge_types::internal_streams::SCHEMAS;
+use liftbridge_types::internal_streams::{MQTT_RETAINED, MQTT_SESSIONS};
 use liftbridge_types::{AckPolicy, KAFKA_GROUPS, Message, Offset, PartitionId, StreamId, Timestamp, group_of_cursor};
 
 use super::plan::{Plan, Planned};
@@ -22,7 +25,8 @@ use crate::node::Node;
 use crate::streams::{CURSORS, QUEUES};
 
 /// The internal streams whose state a restore brings back.
-const TABLES: [&str; 4] = [CURSORS.name, KAFKA_GROUPS, QUEUES.name, SCHEMAS.name];
+const TABLES: [&str; 6] =
+    [CURSORS.name, KAFKA_GROUPS, QUEUES.name, SCHEMAS.name, MQTT_SESSIONS.name, MQTT_RETAINED.name];
 /// So many positions are on their way at once.
 const STORED_TOGETHER: usize = 256;
 /// How long a restore looks for the coordinator of Kafka's groups.
@@ -39,6 +43,8 @@ pub(super) struct Positions {
     kafka: Table,
     /// One for each partition of `__queues`, because each has its own slots.
     queues: Vec<liftbridge_queues::Store>,
+    sessions: Vec<liftbridge_mqtt_state::Sessions>,
+    retained: Vec<liftbridge_mqtt_state::Retained>,
 }
 
 /// A partition that was just restored.
@@ -51,7 +57,7 @@ struct RestoredPartition {
 }
 
 pub(super) async fn read(plan: &Plan) -> Result<Positions, ArchiveCallError> {
-    let [cursors, kafka, queues, _] = TABLES;
+    let [cursors, kafka, queues, _, sessions, retained] = TABLES;
     let stored = read_table(plan, cursors, None).await?.into_iter().flatten().filter_map(|(key, value)| {
         let (CursorName { cursor, stream, partition }, position, id) = stored_cursor::decode(&key, &value)?;
         Some((CataloguedCursor { cursor, stream, partition, position }, id))
@@ -59,14 +65,34 @@ pub(super) async fn read(plan: &Plan) -> Result<Positions, ArchiveCallError> {
     let imported = plan.catalogue.cursors.iter().map(|cursor| (cursor.clone(), None));
     // Each stream has all that was committed before this time. A later state may count on a copy that is not restored.
     let until = plan.request.at.map_or(plan.catalogue.time, |at| at.min(plan.catalogue.time));
-    let queues = read_table(plan, queues, Some(until)).await?.into_iter().map(super::queues::states_in).collect();
+    let queues = machines_of(read_table(plan, queues, Some(until)).await?, 0);
+    let sessions = machines_of(read_table(plan, sessions, None).await?, kafka_time(until));
+    let retained = machines_of(read_table(plan, retained, None).await?, kafka_time(until));
     let kafka = read_table(plan, kafka, None).await?.into_iter().flatten().collect();
-    Ok(Positions { cursors: stored.chain(imported).collect(), kafka, queues })
+    Ok(Positions { cursors: stored.chain(imported).collect(), kafka, queues, sessions, retained })
+}
+
+/// Loads the machine of each partition from its newest records.
+fn machines_of<M: Machine + Default>(tables: Vec<Table>, now: Millis) -> Vec<M> {
+    let load = |table: Table| {
+        let mut machine = M::default();
+        for (key, value) in table {
+            let record =
+                Record { offset: Offset::ZERO, time: Timestamp::EPOCH, key: Some(key), value, headers: Vec::new() };
+            // A record that cannot be read counts as lost.
+            let _ = machine.replay(&record);
+        }
+        // This makes a queue check each head against its pages. A missing page would make its messages count as done.
+        machine.on_damage(Offset::ZERO);
+        machine.begin(now);
+        machine
+    };
+    tables.into_iter().map(load).collect()
 }
 
 /// All archived records of the registry, whatever the time of the request: compaction may have left only later ones.
 pub(super) async fn read_schemas(plan: &Plan) -> Result<Table, ArchiveCallError> {
-    let [.., schemas] = TABLES;
+    let [.., schemas, _, _] = TABLES;
     Ok(read_table(plan, schemas, None).await?.into_iter().flatten().collect())
 }
 
@@ -135,6 +161,9 @@ impl Positions {
         });
         let restored = Vec::from_iter(restored);
         notes.extend(store_for_kafka(&broker, restored).await?);
+        // Sessions come before queues, because a shared subscription without members is deleted.
+        let of_mqtt = broker.mqtt().restore(plan, &streams, &self.sessions, &self.retained).await;
+        notes.extend(of_mqtt.map_err(|error| unfinished(&error))?);
         notes.extend(broker.queues().restore(plan, &streams, &self.queues).await.map_err(|error| unfinished(&error))?);
         Ok(notes)
     }

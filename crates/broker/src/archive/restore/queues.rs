@@ -4,13 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::try_join_all;
-use liftbridge_commitlog::Record;
-use liftbridge_coordinator::Machine;
 use liftbridge_metadata_raft::{DELAYS_LEVEL, Queue, QueuedStream};
 use liftbridge_queues::{Head, Page, QueueError, State, StateId, Store, StoreAction, StreamPartition};
-use liftbridge_types::{ArchivePointer, LeaderEpoch, Offset, StreamId, StreamName, Timestamp};
+use liftbridge_types::{ArchivePointer, LeaderEpoch, Offset, StreamId, StreamName};
 use tokio::time::{Instant, sleep};
 
 use super::plan::{Plan, Planned};
@@ -24,25 +21,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The restored streams by their old names, each with its new id.
 pub(super) type Restored<'a> = BTreeMap<&'a str, (&'a Planned, StreamId)>;
-
-/// The states in the newest records of the old `__queues`.
-pub(super) fn states_in(table: BTreeMap<Bytes, Bytes>) -> Store {
-    let mut store = Store::default();
-    for (key, value) in table {
-        // After a record that is lost or cannot be read, its queue redelivers some messages.
-        let _ = store.replay(&Record {
-            offset: Offset::ZERO,
-            time: Timestamp::EPOCH,
-            key: Some(key),
-            value,
-            headers: Vec::new(),
-        });
-    }
-    // This makes the store check each head against its pages. A missing page would make its messages count as done.
-    store.on_damage(Offset::ZERO);
-    store.begin(0);
-    store
-}
 
 impl QueueCalls<'_> {
     /// Restores the queues that read a restored stream. Returns notes for the operator.

@@ -178,6 +178,10 @@ impl ExternalSubscribers for Heard {
         self.0.lock().unwrap().push(text);
     }
 
+    fn announce_payload(&self, subject: &str, payload: bytes::Bytes) {
+        self.0.lock().unwrap().push(format!("{subject}: {}", String::from_utf8_lossy(&payload)));
+    }
+
     fn acknowledge(&self, inbox: &AckInbox, route: &Arc<PartitionRoute>, outcome: &PublishOutcome) {
         let offset = outcome.as_ref().ok().map(|acked| acked.offset.get());
         self.0.lock().unwrap().push(format!("{}: {} {offset:?}", inbox.inbox, route.stream));

@@ -5,16 +5,23 @@ import { backups } from "./backups.js";
 import { moves } from "./balancing.js";
 import { ask, button, choice, element, fill, finder, form, heading, note, submit, table, tabs, toned } from "./dom.js";
 import { links } from "./links.js";
+import { mqtt } from "./mqtt.js";
 import { count, size } from "./text.js";
 import { transactions } from "./transactions.js";
 
 /** @param {import("./app.js").Visit} visit */
 export async function cluster(visit) {
   const { may, server } = visit.session;
-  const rights = { Moves: "ClusterStatus", Settings: "Diagnose", Backups: "ManageArchive", Log: "Diagnose" };
+  const rights = {
+    Moves: "ClusterStatus",
+    Settings: "Diagnose",
+    Backups: "ManageArchive",
+    MQTT: "Diagnose",
+    Log: "Diagnose",
+  };
   const titles = ["Servers", ...Object.keys(rights).filter((title) => may.includes(rights[title]))];
   const { chosen, bar } = tabs(visit, titles);
-  const parts = { servers, moves, settings, backups, log: () => log(server) };
+  const parts = { servers, moves, settings, backups, mqtt, log: () => log(server) };
   return [element("h1", {}, "Cluster"), bar, await parts[chosen](visit)];
 }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use liftbridge_broker::FrameInbox;
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::endpoint_frame::Frame;
+use liftbridge_subject_tree::{ListIndex, is_legal};
 use liftbridge_types::BrokerId;
 use parking_lot::Mutex;
 use tracing::debug;
@@ -15,7 +16,6 @@ use crate::endpoint::dispatcher::{Dispatch, Dispatcher};
 use crate::endpoint::message::Message;
 use crate::endpoint::neighbours::{Interest, frame};
 use crate::endpoint::router::{Router, ServerInterest, Subscriber};
-use crate::endpoint::subject_tree::{ListIndex, is_legal};
 use crate::endpoint::terms::CurrentTerms;
 
 /// Handles the frames from the endpoints of other servers.

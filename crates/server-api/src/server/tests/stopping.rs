@@ -66,6 +66,7 @@ async fn serve(tls: Option<Arc<Tls>>) -> Server {
 /// An HTTP listener that stops with the server.
 async fn bind_http(Server { config, lifetime, .. }: &Server) -> HttpListener {
     let config = HttpConfig {
+        mqtt: None,
         address: "127.0.0.1:0".to_owned(),
         connections_max: 16,
         counts_as_loopback: false,

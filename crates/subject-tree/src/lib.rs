@@ -1,4 +1,4 @@
-//! The subscribers of all subjects, in a tree of subject tokens. This module also defines which subjects are legal
+//! The subscribers of all subjects, in a tree of subject tokens. This crate also defines which subjects are legal
 //! and which ones match.
 
 use std::collections::HashMap;
@@ -14,7 +14,7 @@ const REST: &str = ">";
 
 /// Whether a client may subscribe to `subject`. As in nats-server, every character but white space is allowed.
 /// Being strict would do harm: a client may close for good when a subject is refused.
-pub(crate) fn is_legal(subject: &str) -> bool {
+pub fn is_legal(subject: &str) -> bool {
     let mut count = 0;
     let mut is_over = false;
     for token in subject.split('.') {
@@ -28,7 +28,7 @@ pub(crate) fn is_legal(subject: &str) -> bool {
 }
 
 /// Whether a message can be published on `subject`: it is legal and has no wildcards.
-pub(crate) fn is_literal(subject: &str) -> bool {
+pub fn is_literal(subject: &str) -> bool {
     subject.split('.').all(|token| !matches!(token, "" | ANY | REST)) && !has_blank(subject)
 }
 
@@ -39,11 +39,11 @@ fn has_blank(subject: &str) -> bool {
 /// The index of a subscriber among the subscribers of the same subject. Only the tree changes it, in methods
 /// that take `&mut self`.
 #[derive(Debug, Default)]
-pub(crate) struct ListIndex(AtomicUsize);
+pub struct ListIndex(AtomicUsize);
 
 /// A subscriber in the tree. It is in the tree at most once and knows its index there, so removing it takes the same
 /// time however many other subscribers there are.
-pub(crate) trait TreeEntry {
+pub trait TreeEntry {
     /// The subscriber's index. Must always return the same object.
     fn place(&self) -> &ListIndex;
 }
@@ -51,7 +51,7 @@ pub(crate) trait TreeEntry {
 /// Subscribers by subject. Finding the subscribers of a message takes one step for each token of its subject, however
 /// many subscribers there are.
 #[derive(Debug)]
-pub(crate) struct SubjectTree<T> {
+pub struct SubjectTree<T> {
     root: Node<T>,
 }
 
@@ -81,7 +81,7 @@ impl<T> Default for Node<T> {
 
 impl<T: TreeEntry> SubjectTree<T> {
     /// Adds a subscriber to a legal subject.
-    pub(crate) fn insert(&mut self, subject: &str, subscriber: T) {
+    pub fn insert(&mut self, subject: &str, subscriber: T) {
         let mut node = &mut self.root;
         for token in subject.split('.') {
             node = match token {
@@ -94,21 +94,20 @@ impl<T: TreeEntry> SubjectTree<T> {
     }
 
     /// Removes the subscriber with this index from the subscribers of exactly this subject.
-    pub(crate) fn remove(&mut self, subject: &str, place: &ListIndex) -> Option<T> {
+    pub fn remove(&mut self, subject: &str, place: &ListIndex) -> Option<T> {
         self.root.remove(subject.split('.'), place)
     }
 
     /// Calls `found` with each subscriber whose subject matches the subject of a message, until `found` returns
     /// `false`.
-    pub(crate) fn find<'a>(&'a self, published: &str, mut found: impl FnMut(&'a T) -> bool) {
+    pub fn find<'a>(&'a self, published: &str, mut found: impl FnMut(&'a T) -> bool) {
         if !published.split('.').any(str::is_empty) {
             self.root.find(published, &mut found);
         }
     }
 
     /// Whether the tree has no subscribers.
-    #[cfg(test)]
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.root.is_empty()
     }
 }

@@ -1,0 +1,79 @@
+//! Restores MQTT's sessions and retained messages, with the streams of their topics.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join_all;
+use liftbridge_mqtt_state::{
+    LogPlace, MqttAnswer, MqttError, PartitionKey, Retained, RetainedRequest, SessionRequest, Sessions, StoredSession,
+};
+
+use super::plan::Plan;
+use super::queues::Restored;
+use crate::broker::MqttCalls;
+
+/// So many entries are on their way at once.
+const STORED_TOGETHER: usize = 256;
+
+impl MqttCalls<'_> {
+    /// Takes the tables of the old cluster, one for each partition. Returns a note for the operator.
+    pub(super) async fn restore(
+        self,
+        plan: &Plan,
+        streams: &Restored<'_>,
+        sessions: &[Sessions],
+        retained: &[Retained],
+    ) -> Result<Option<String>, MqttError> {
+        // Under another name, a stream has other topics or none.
+        let mut streams = streams.clone();
+        streams.retain(|name, (planned, _)| planned.stream.definition.name.as_str() == *name);
+        let sessions = sessions_for(plan, &streams, sessions);
+        let old_names = BTreeSet::from_iter(plan.catalogue.streams.iter().map(|it| it.definition.name.as_str()));
+        let retained = Vec::from_iter(retained.iter().flat_map(Retained::messages).filter(|routed| {
+            let stream = routed.streams.find(&routed.message.topic, |name| old_names.get(name));
+            stream.is_some_and(|name| streams.contains_key(name))
+        }));
+        if sessions.is_empty() && retained.is_empty() {
+            return Ok(None);
+        }
+        self.make_tables().await?;
+        let mut left_out = 0;
+        for some in sessions.chunks(STORED_TOGETHER) {
+            let calls = some.iter().cloned().map(|StoredSession { opened, state, .. }| {
+                self.ask_sessions(opened.key.partition(), SessionRequest::Restore(opened, state))
+            });
+            left_out += count_without_room(join_all(Vec::from_iter(calls)).await)?;
+        }
+        for some in retained.chunks(STORED_TOGETHER) {
+            let calls = some.iter().cloned().map(|routed| self.ask_retained(RetainedRequest::Restore(routed)));
+            left_out += count_without_room(join_all(Vec::from_iter(calls)).await)?;
+        }
+        Ok((left_out > 0).then(|| format!("{left_out} MQTT sessions and retained messages do not fit their tables")))
+    }
+}
+
+/// The sessions that read a restored stream, under its new id. A restore of all streams has all sessions.
+fn sessions_for(plan: &Plan, streams: &Restored<'_>, old: &[Sessions]) -> Vec<StoredSession> {
+    let by_old_id = BTreeMap::from_iter(streams.values().map(|restored| (restored.0.stream.id.get(), restored)));
+    let end_of = |key: PartitionKey| {
+        let (planned, id) = by_old_id.get(&key.stream)?;
+        let end = planned.stream.pointers.get(key.partition as usize)?.end;
+        Some(LogPlace { partition: PartitionKey { stream: id.get(), ..key }, offset: end.get() })
+    };
+    let restored_queues =
+        plan.catalogue.queues.iter().filter(|it| it.streams.keys().any(|it| streams.contains_key(it.as_str())));
+    let shares = BTreeSet::from_iter(restored_queues.map(|queue| queue.name.as_str()));
+    let mut sessions = Vec::from_iter(old.iter().flat_map(Sessions::all).cloned());
+    sessions.retain_mut(|StoredSession { opened, state, .. }| {
+        state.cut_to(end_of);
+        // The restored log may lack the messages that they stand for.
+        state.receipts = Default::default();
+        let is_member = state.subscriptions.iter().any(|it| shares.contains(it.filter.as_str()));
+        opened.expiry_seconds > 0 && (plan.restores_rights() || is_member || !state.positions.is_empty())
+    });
+    sessions
+}
+
+fn count_without_room(answers: Vec<Result<MqttAnswer, MqttError>>) -> Result<usize, MqttError> {
+    let failures = answers.into_iter().filter_map(Result::err);
+    failures.map(|error| if matches!(error, MqttError::Full(_)) { Ok(1) } else { Err(error) }).sum()
+}

@@ -1,0 +1,22 @@
+//! What MQTT needs of the cluster. `liftbridge-mqtt-state` decides, and `liftbridge-mqtt` has the connections.
+//!
+//! | file | job |
+//! |---|---|
+//! | `tables` | creates `__mqtt` and `__mqtt_retained`, and brings calls to their leaders |
+//! | `sessions` | opens, saves and closes the session of a connection |
+//! | `topics` | finds the streams of topics, and stores retained messages |
+//! | `shares` | creates and deletes the queues of shared subscriptions |
+//! | `upkeep` | publishes wills, and finds connections that have ended unnoticed |
+//! | `operating` | what operators ask |
+
+mod operating;
+mod sessions;
+mod shares;
+mod tables;
+mod topics;
+mod upkeep;
+
+pub use operating::KickMqttSession;
+pub use sessions::{HeldSession, OpenedSession};
+pub use topics::{TopicError, TopicStream};
+pub(crate) use upkeep::maintain_sessions;

@@ -1,0 +1,70 @@
+//! Lists and ends sessions for an operator.
+
+use std::collections::BTreeMap;
+
+use liftbridge_auth::Authorized;
+use liftbridge_mqtt_state::{Eviction, MqttAnswer, MqttError, PartitionKey, SessionKey, SessionList, SessionRequest};
+use liftbridge_types::{Offset, PartitionId, StreamId};
+
+use super::tables::wrong_answer;
+use crate::broker::MqttCalls;
+
+/// No user and no client id is longer. Each partition would get a copy of a longer text.
+const NAME_BYTES_MAX: usize = 1024;
+
+/// End an MQTT session.
+#[derive(Clone, Debug)]
+pub struct KickMqttSession {
+    /// `None` for a client without a login.
+    pub user: Option<String>,
+    /// Its client id.
+    pub client_id: String,
+}
+
+fn ids_of(key: &PartitionKey) -> (StreamId, PartitionId) {
+    (StreamId::new(key.stream), PartitionId::new(key.partition).unwrap_or_default())
+}
+
+impl MqttCalls<'_> {
+    /// The sessions whose user or client id contains this text.
+    ///
+    /// # Errors
+    /// When a partition of `__mqtt` has no leader.
+    pub async fn list_sessions(self, _request: &Authorized<()>, find: &str) -> Result<SessionList, MqttError> {
+        let mut list = SessionList::default();
+        if !self.has_tables() || find.len() > NAME_BYTES_MAX {
+            return Ok(list);
+        }
+        for answer in self.ask_all_sessions(SessionRequest::List(find.to_owned())).await? {
+            let MqttAnswer::Sessions(part) = answer else { return Err(wrong_answer()) };
+            list.merge(part);
+        }
+        let partitions = list.sessions.iter().flat_map(|session| session.positions.keys().map(ids_of)).collect();
+        let logs = BTreeMap::from_iter(self.node.ask_committed(partitions).await);
+        let lag_at = |(key, position): (&PartitionKey, &u64)| {
+            let ids @ (stream, partition) = ids_of(key);
+            let Some(stream) = self.node.replicas.streams.get_by_id(stream) else { return Some(0) };
+            Some(self.node.lag(stream.name.as_str(), partition, logs.get(&ids)?, Some(Offset::new(*position))))
+        };
+        for session in list.sessions.iter_mut().filter(|session| session.server.is_none()) {
+            session.lag = session.positions.iter().map(lag_at).sum();
+        }
+        Ok(list)
+    }
+
+    /// Closes the connection of a session, publishes its will, and deletes it.
+    ///
+    /// # Errors
+    /// When there is no such session, or its partition of `__mqtt` has no leader.
+    pub async fn kick(self, request: Authorized<KickMqttSession>) -> Result<(), MqttError> {
+        if !self.has_tables() {
+            return Err(MqttError::NotFound);
+        }
+        let KickMqttSession { user, client_id } = request.into_request();
+        let key = SessionKey { user, client_id };
+        if let MqttAnswer::Held(connection) = self.ask_sessions(key.partition(), SessionRequest::Kick(key)).await? {
+            self.evict(connection, Eviction::Kicked).await;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,120 @@
+//! Opens, saves and closes the session of a connection.
+
+use std::time::Duration;
+
+use liftbridge_auth::Authorized;
+use liftbridge_mqtt_state::{
+    CloseSession, ConnectionId, Eviction, MqttAnswer, MqttCall, MqttError, OpenSession, SessionRequest, SessionState,
+    TopicStreams, WillChoice,
+};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::tables::{with_retries, wrong_answer};
+use crate::broker::{Broker, MqttCalls};
+
+/// How long an earlier connection may take to save its session. Then the stored state counts.
+const EVICTION_TIMEOUT: Duration = Duration::from_secs(1);
+/// How many other connections with the same client id one CONNECT evicts before it gives up.
+const EVICTIONS_MAX: usize = 8;
+
+/// A session that a connection has got.
+#[derive(Debug)]
+pub struct OpenedSession {
+    /// The right to change it.
+    pub held: HeldSession,
+    /// Its state, unless it is new.
+    pub resumed: Option<Box<SessionState>>,
+}
+
+/// The right to change a session. If it is dropped without [`Self::close`], the connection soon counts as broken.
+#[derive(Debug)]
+pub struct HeldSession {
+    broker: Broker,
+    connection: ConnectionId,
+    partition: u32,
+    save_count: u64,
+    eviction: watch::Receiver<Option<Eviction>>,
+}
+
+impl MqttCalls<'_> {
+    /// Gives a session to a new connection, and ends an earlier one. It fills in the owner and the connection.
+    ///
+    /// # Errors
+    /// See [`MqttError`].
+    pub async fn open_session(
+        self,
+        client: &Authorized<()>,
+        streams: &TopicStreams,
+        mut open: OpenSession,
+    ) -> Result<OpenedSession, MqttError> {
+        if self.node.member.is_cut_off() {
+            return Err(MqttError::unavailable("this server has no contact with its cluster"));
+        }
+        with_retries(|| self.make_tables()).await?;
+        with_retries(|| self.make_default_stream(streams)).await?;
+        let (sender, eviction) = watch::channel(None);
+        let number = self.node.mqtt_connections.add(sender, self.now());
+        let partition = open.key.partition();
+        open.owner = client.owner().cloned();
+        open.connection = ConnectionId { server: self.this_server(), number };
+        let connection = open.connection.clone();
+        let held = HeldSession { broker: self.broker.clone(), connection, partition, save_count: 0, eviction };
+        for _ in 0..EVICTIONS_MAX {
+            match self.ask_sessions(partition, SessionRequest::Open(open.clone())).await? {
+                MqttAnswer::Opened(resumed) => {
+                    self.node.mqtt_connections.on_opened(number, partition);
+                    return Ok(OpenedSession { held, resumed });
+                }
+                MqttAnswer::Held(earlier) => {
+                    self.evict(earlier.clone(), Eviction::TakenOver).await;
+                    open.replaces = Some(earlier);
+                }
+                _ => return Err(wrong_answer()),
+            }
+        }
+        Err(MqttError::unavailable("other clients keep connecting with this client id"))
+    }
+
+    /// If the server of the connection does not hear this, it finds out with its next save or round of upkeep.
+    pub(super) async fn evict(self, connection: ConnectionId, reason: Eviction) {
+        let _ = timeout(EVICTION_TIMEOUT, self.ask_once(MqttCall::Evict(connection, reason))).await;
+    }
+}
+
+impl HeldSession {
+    /// The name of the connection. No other has the same one.
+    pub fn connection(&self) -> &ConnectionId {
+        &self.connection
+    }
+
+    /// Resolves when the connection has to end. The next connection waits until this future is dropped, too.
+    pub fn evicted(&self) -> impl Future<Output = Eviction> + Send + use<> {
+        let mut eviction = self.eviction.clone();
+        async move { eviction.wait_for(Option::is_some).await.ok().and_then(|it| *it).unwrap_or(Eviction::CutOff) }
+    }
+
+    /// Stores the state. Of several saves, the one that was made last counts, in whichever order they run.
+    pub fn save(&mut self, state: SessionState) -> impl Future<Output = Result<(), MqttError>> + Send + use<> {
+        self.save_count += 1;
+        let request = SessionRequest::Save { connection: self.connection.clone(), sequence: self.save_count, state };
+        let broker = self.broker.clone();
+        let partition = self.partition;
+        async move { broker.mqtt().ask_sessions(partition, request).await.map(drop) }
+    }
+
+    /// Stores the last state. It tries for as long as the server runs, because a lost DISCONNECT would cause a will.
+    pub async fn close(self, state: SessionState, expiry_seconds: u32, will: WillChoice) {
+        let close = CloseSession { connection: self.connection.clone(), state, expiry_seconds, will };
+        let close = || self.broker.mqtt().ask_sessions(self.partition, SessionRequest::Close(close.clone()));
+        while matches!(close().await, Err(MqttError::Unavailable(_))) && self.broker.node.member.lifecycle.is_running()
+        {
+        }
+    }
+}
+
+impl Drop for HeldSession {
+    fn drop(&mut self) {
+        self.broker.node.mqtt_connections.remove(self.connection.number);
+    }
+}

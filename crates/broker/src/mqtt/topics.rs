@@ -1,0 +1,185 @@
+//! The streams of topics, and their retained messages.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use liftbridge_auth::Authorized;
+use liftbridge_metadata_raft::{CreateStream, LogIndex, ReplicaCount};
+use liftbridge_mqtt_state::{
+    Filter, MqttAnswer, MqttError, RetainedPage, RetainedRequest, RoutedMessage, TopicStreams,
+};
+use liftbridge_partition::{Classified, ErrorKind, Publish, PublishError};
+use liftbridge_types::internal_streams::{MQTT_RETAINED, MQTT_SESSIONS};
+use liftbridge_types::{
+    AckPolicy, Message, SettingOverrides, StreamId, StreamName, Subject, SyncPolicy, Timestamp, TopicConfigs,
+};
+use thiserror::Error;
+
+use super::tables::wrong_answer;
+use crate::broker::MqttCalls;
+use crate::changes::REPLICAS_DEFAULT;
+use crate::own_streams::make_own_stream;
+use crate::schemas::SchemaChecker;
+use crate::streams::is_half_restored;
+
+/// For how long the default stream recognises a message with QoS 2 that a crash has interrupted.
+const DUPLICATE_WINDOW: Duration = Duration::from_hours(1);
+
+/// A stream that has topics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopicStream {
+    /// Its name.
+    pub name: StreamName,
+    /// Its id.
+    pub id: StreamId,
+    /// The number of its partitions.
+    pub partition_count: u32,
+    /// Whether its restore has not ended.
+    pub is_being_restored: bool,
+}
+
+/// Why a message for a topic is not stored.
+#[derive(Clone, Debug, Error)]
+pub enum TopicError {
+    /// Its stream refuses it.
+    #[error(transparent)]
+    Stream(#[from] PublishError),
+    /// The table of retained messages or of sessions refuses it.
+    #[error(transparent)]
+    Table(#[from] MqttError),
+}
+
+impl TopicError {
+    /// What is wrong.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Stream(error) => error.class().kind,
+            Self::Table(error) => error.class().kind,
+        }
+    }
+}
+
+impl MqttCalls<'_> {
+    /// The time of the server's clock.
+    pub fn now(self) -> Timestamp {
+        self.node.replicas.clock.now()
+    }
+
+    /// The last change of the metadata that this server has carried out. A stream with a higher id is not known yet.
+    pub fn metadata_version(self) -> u64 {
+        self.node.member.agreement.carried_out().get()
+    }
+
+    /// Waits for a later [`Self::metadata_version`]. `None` when the server stops.
+    pub async fn metadata_version_after(self, version: u64) -> Option<u64> {
+        self.node.member.agreement.carried_out_after(LogIndex::new(version)).await.map(LogIndex::get)
+    }
+
+    /// Those of the streams that exist, by id.
+    pub fn streams(self, streams: &TopicStreams) -> Vec<TopicStream> {
+        let mut all = self.node.replicas.streams.all();
+        all.retain(|stream| streams.contains(stream.name.as_str()));
+        all.sort_by_key(|stream| stream.id);
+        let described = all.iter().map(|stream| TopicStream {
+            name: stream.name.clone(),
+            id: stream.id,
+            is_being_restored: self.broker.agreed(stream.name.as_str()).is_some_and(|it| is_half_restored(&it)),
+            partition_count: stream.partitions.len().try_into().unwrap_or(u32::MAX),
+        });
+        described.collect()
+    }
+
+    pub(super) async fn make_default_stream(self, streams: &TopicStreams) -> Result<(), MqttError> {
+        let name = streams.default.as_str();
+        if self.broker.publishing().knows_stream(name) {
+            return Ok(());
+        }
+        let invalid = || MqttError::Refused(format!("`{name}` cannot be the name of a stream: change `mqtt.stream`"));
+        let mut overrides = SettingOverrides {
+            sync: Some(SyncPolicy::Commit),
+            duplicate_window: Some(DUPLICATE_WINDOW),
+            // With compaction as the server's default, a message would replace the earlier ones of its topic.
+            compact_enabled: Some(false),
+            ..SettingOverrides::default()
+        };
+        // Otherwise the right to one subject would let a client publish to every topic.
+        overrides.topic_configs.set(TopicConfigs::LISTENS, "false");
+        let stream = CreateStream {
+            name: StreamName::new(name).map_err(|_| invalid())?,
+            subject: Subject::new(name).map_err(|_| invalid())?,
+            group: None,
+            partitions: 1,
+            replicas: ReplicaCount::UpTo(REPLICAS_DEFAULT),
+            overrides,
+            at: self.now(),
+        };
+        make_own_stream(self.node, stream).await.map_err(MqttError::unavailable)?;
+        self.node.replicas.hear_of_stream(name).await;
+        Ok(())
+    }
+
+    /// The request that stores a message of a topic. The topic chooses the partition, as a key does in every client.
+    pub fn route(self, streams: &TopicStreams, topic: &str, message: Message) -> Publish {
+        let Some(stream) = streams.find(topic, |name| self.node.replicas.streams.get(name)) else {
+            return Publish::new(streams.default.as_str().into(), 0, message, AckPolicy::All);
+        };
+        let partition = crc32fast::hash(topic.as_bytes()) as usize % stream.partitions.len().max(1);
+        Publish::new(stream.name.as_str().into(), partition.try_into().unwrap_or(0), message, AckPolicy::All)
+    }
+
+    /// Checks a will or a retained message, which gets into a table before its stream sees it.
+    ///
+    /// # Errors
+    /// When the stream would refuse its content, or the tables would not protect it as the stream does.
+    pub async fn check_for_table(self, request: &Authorized<Publish>) -> Result<(), TopicError> {
+        let streams = &self.node.replicas.streams;
+        let Some(stream) = streams.get(&request.request().stream) else { return Ok(()) };
+        stream.policy.check_message(&request.request().message)?;
+        let is_plain = |name: &&str| streams.get(name).is_some_and(|table| !table.settings.encryption);
+        if stream.settings.encryption
+            && let Some(table) = [MQTT_RETAINED.name, MQTT_SESSIONS.name].into_iter().find(is_plain)
+        {
+            let text = format!("the topic's stream is encrypted and `{table}` is not: set `streams.encryption`");
+            return Err(MqttError::Refused(text).into());
+        }
+        let mut checker = SchemaChecker::of(self.broker, &stream, request.owner());
+        SchemaChecker::check(checker.as_mut(), request.request().clone(), None).await?;
+        Ok(())
+    }
+
+    /// Makes a message the retained one of its topic. Call it before the message is published: a new subscriber may
+    /// then get it twice, but in the other order it could keep the old one.
+    ///
+    /// # Errors
+    /// See [`TopicError`].
+    pub async fn retain(self, request: &Authorized<Publish>, message: RoutedMessage) -> Result<(), TopicError> {
+        let publish = request.request();
+        self.broker.publishing().asked_target(&publish.stream, publish.partition)?.admits_message(publish)?;
+        self.check_for_table(request).await?;
+        self.ask_retained(RetainedRequest::Put(message)).await?;
+        Ok(())
+    }
+
+    /// Some retained messages whose topics sort after this one. The caller checks the right to each.
+    ///
+    /// # Errors
+    /// When the table has no leader.
+    pub async fn retained(
+        self,
+        _client: &Authorized<()>,
+        filter: Filter,
+        after: String,
+    ) -> Result<RetainedPage, MqttError> {
+        match self.ask_retained(RetainedRequest::Read { filter, after }).await? {
+            MqttAnswer::Retained(page) => Ok(page),
+            _ => Err(wrong_answer()),
+        }
+    }
+
+    /// Gives NATS subscribers the payload of a committed message.
+    pub fn announce(self, subject: &str, payload: Bytes) {
+        if let Some(external) = self.node.external.get() {
+            external.announce_payload(subject, payload);
+        }
+    }
+}

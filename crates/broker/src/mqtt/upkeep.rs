@@ -1,0 +1,151 @@
+//! What sessions need without a request: wills, the connections of dead servers, and calls that were lost.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use liftbridge_auth::Authorized;
+use liftbridge_coordinator::{CoordinatorError, Shard};
+use liftbridge_mqtt_state::{
+    ConnectionId, DueWill, Eviction, MqttAnswer, RoutedMessage, SessionRequest, Sessions, subject_of,
+};
+use liftbridge_partition::{PublishError, PublishReply};
+use liftbridge_types::PartitionId;
+use liftbridge_types::internal_streams::MQTT_SESSIONS;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::topics::TopicError;
+use crate::broker::{Broker, MqttCalls};
+use crate::node::Node;
+
+const TICK: Duration = Duration::from_millis(500);
+/// The ticks between two comparisons of the connections with their sessions.
+const COMPARISON_TICKS: u64 = 10;
+/// How often a partition of `__mqtt` looks for wills, and how many it publishes at a time.
+const WILL_TICK: Duration = Duration::from_millis(100);
+const WILLS_AT_ONCE_MAX: usize = 1024;
+const WILLS_REFUSED: &str = "liftbridge_mqtt_wills_refused_total";
+
+/// Runs until the node stops.
+pub(crate) async fn maintain_sessions(node: Weak<Node>) {
+    metrics::describe_counter!(WILLS_REFUSED, "Wills of MQTT's clients that their stream or a table has refused.");
+    let mut comparing = JoinSet::new();
+    for tick in 1.. {
+        let Some(broker) = Node::after(&node, TICK).await.map(Broker::of) else { return };
+        if !broker.mqtt().has_tables() {
+            continue;
+        }
+        // The others will publish the wills of these clients. So the clients must connect again, and say "online".
+        if broker.node.member.is_cut_off() {
+            broker.node.mqtt_connections.evict_all(Eviction::CutOff);
+        }
+        for partition in (0..MQTT_SESSIONS.partitions).filter_map(PartitionId::new) {
+            if let Ok(shard) = broker.mqtt().sessions_here(partition).await {
+                let task = || publish_wills(Weak::clone(&node), Arc::clone(&shard));
+                broker.node.coordinators.mqtt_sessions.run_beside(partition, &shard, task);
+            }
+        }
+        comparing.try_join_next();
+        if tick % COMPARISON_TICKS == 0 && comparing.is_empty() {
+            comparing.spawn(async move { broker.mqtt().compare_all().await });
+        }
+    }
+}
+
+/// Runs until the machine fails. The next tick starts it again.
+async fn publish_wills(node: Weak<Node>, shard: Arc<Shard<Sessions>>) {
+    let mut begun = BTreeSet::new();
+    let mut publishing = JoinSet::new();
+    while let Some(broker) = Node::after(&node, WILL_TICK).await.map(Broker::of) {
+        while let Some(Ok(connection)) = publishing.try_join_next() {
+            begun.remove(&connection);
+        }
+        let Ok(wills) = broker.mqtt().next_wills(&shard, &begun).await else { return };
+        for due in wills {
+            begun.insert(due.connection.clone());
+            let broker = broker.clone();
+            let shard = Arc::clone(&shard);
+            publishing.spawn(async move {
+                broker.mqtt().settle_will(&shard, &due).await;
+                due.connection
+            });
+        }
+    }
+}
+
+impl MqttCalls<'_> {
+    async fn next_wills(
+        self,
+        shard: &Shard<Sessions>,
+        begun: &BTreeSet<ConnectionId>,
+    ) -> Result<Vec<DueWill>, CoordinatorError> {
+        let (mut lost, _) = shard.apply(|sessions| sessions.servers()).await?;
+        lost.retain(|server| self.is_lost(server));
+        let due = shard.with(|sessions| {
+            lost.iter().for_each(|server| sessions.on_server_lost(server));
+            sessions.due_wills(|it| !begun.contains(it)).take(WILLS_AT_ONCE_MAX - begun.len()).collect()
+        });
+        due.await
+    }
+
+    /// A will that is not marked as done here is due again in the next round.
+    async fn settle_will(self, shard: &Shard<Sessions>, due: &DueWill) {
+        match self.publish_will(due).await {
+            Ok(()) => {}
+            Err(error) if error.kind().passes() => return sleep(TICK).await,
+            Err(error) => {
+                metrics::counter!(WILLS_REFUSED).increment(1);
+                tracing::warn!(client_id = due.will.publisher.client_id, %error, "the will of an MQTT client is refused");
+            }
+        }
+        let _ = shard.with(|sessions| sessions.on_will_done(due)).await;
+    }
+
+    async fn publish_will(self, DueWill { connection, will }: &DueWill) -> Result<(), TopicError> {
+        let RoutedMessage { message, streams, publisher, .. } = will;
+        let stored = message.to_stored(publisher, Some(&format!("{connection}-will")));
+        // The listener has checked the client's right at its CONNECT.
+        let request = Authorized::internal(self.route(streams, &message.topic, stored));
+        // Present subscribers get the will even if the table has no room for it.
+        let retained = if message.retain { self.retain(&request, will.clone()).await } else { Ok(()) };
+        if retained.as_ref().is_err_and(|error| error.kind().passes()) {
+            return retained;
+        }
+        let (reply, outcome) = PublishReply::one();
+        self.broker.publishing().publish(request, reply).await;
+        let acked = outcome.await.unwrap_or(Err(PublishError::Closed))?;
+        if let Some(subject) = subject_of(&message.topic).ok().filter(|_| acked.duplicate.is_none()) {
+            self.announce(&subject, message.payload.clone());
+        }
+        retained
+    }
+
+    /// The next round repeats what fails.
+    async fn compare_all(self) {
+        if self.node.mqtt_connections.has_had_any() {
+            join_all((0..MQTT_SESSIONS.partitions).map(|partition| self.compare_connections(partition))).await;
+        }
+        if self.node.member.controller().as_ref() == Some(self.broker.id()) {
+            let _ = self.end_unused_shares(self.broker.queues().all()).await;
+        }
+    }
+
+    /// Ends the connections that have lost their session, and frees the sessions that have lost their connection.
+    async fn compare_connections(self, partition: u32) {
+        let connections = &self.node.mqtt_connections;
+        // This comes before the question, because the answer lacks a connection that opens meanwhile.
+        let opened = connections.opened_in(partition);
+        let answer = self.ask_sessions(partition, SessionRequest::ConnectionsOf(self.this_server())).await;
+        let Ok(MqttAnswer::Connections(holders)) = answer else { return };
+        for number in opened.difference(&holders) {
+            connections.evict(*number, Eviction::CutOff);
+        }
+        let gone = holders.into_iter().filter(|number| !connections.contains(*number));
+        let gone = Vec::from_iter(gone.map(|number| ConnectionId { server: self.this_server(), number }));
+        if !gone.is_empty() {
+            let _ = self.ask_sessions(partition, SessionRequest::Abandon(gone)).await;
+        }
+    }
+}

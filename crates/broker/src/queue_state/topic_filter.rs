@@ -1,0 +1,31 @@
+//! The queue of an MQTT shared subscription delivers only the messages of its topics.
+
+use liftbridge_commitlog::{Batch, BatchError};
+use liftbridge_metadata_raft::Queue;
+use liftbridge_mqtt_state::{Filter, TopicStreams, subject_of};
+use liftbridge_queues::{Detail, LogSlice};
+use liftbridge_types::SUBJECT_HEADER;
+
+/// The text of a queue that makes it a shared subscription. It has the default stream. The queue's name is the filter.
+pub(crate) const MQTT_STREAM: &str = "liftbridge.mqtt.stream";
+
+#[derive(Debug)]
+pub(crate) struct TopicFilter {
+    pub(crate) filter: Filter,
+    streams: TopicStreams,
+}
+
+impl TopicFilter {
+    /// `None` for an ordinary queue.
+    pub(crate) fn of(queue: &Queue) -> Option<Self> {
+        let streams = TopicStreams { default: queue.texts().get(MQTT_STREAM)?.clone() };
+        Some(Self { filter: queue.name.to_string().try_into().ok()?, streams })
+    }
+
+    pub(super) fn slice(&self, stream: &str, batch: &Batch, detail: Detail) -> Result<LogSlice, BatchError> {
+        LogSlice::of_some(batch, detail, |content| {
+            let topic = self.streams.topic_in(stream, content.key(), content.header(SUBJECT_HEADER));
+            topic.is_some_and(|topic| self.filter.matches(&topic) && subject_of(&topic).is_ok())
+        })
+    }
+}

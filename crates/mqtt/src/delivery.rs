@@ -1,0 +1,18 @@
+//! From the streams to the sessions whose filters match.
+//!
+//! A server reads each wanted partition once, at its end. That reader is the partition's [`tail`]. It finds the
+//! subscribers of each message in the [`router`], and puts the message into their [`mailbox`]. A session whose mailbox
+//! is full, or that was away, is *behind*. Its [`subscriber`] then reads the partition by itself, which is
+//! [`catch_up`], until it can join the tail again. The [`topic_index`] lets it skip the messages of other topics.
+
+mod catch_up;
+mod mailbox;
+mod router;
+mod subscriber;
+mod tail;
+mod topic_index;
+mod topic_partition;
+
+pub(crate) use router::Router;
+pub(crate) use subscriber::{Subscriber, Surprise, sleep_until};
+pub(crate) use topic_partition::{Delivery, LoggedMessage};

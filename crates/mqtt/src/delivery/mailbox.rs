@@ -1,0 +1,110 @@
+//! The messages that wait for one connection, and how far each partition has been searched for it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use liftbridge_mqtt_state::PartitionKey;
+use liftbridge_pool::Claim;
+use liftbridge_subject_tree::{ListIndex, TreeEntry};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::topic_partition::LoggedMessage;
+
+pub(super) const MAILBOX_BYTES_MAX: usize = 1024 * 1024;
+/// Memory is claimed in such steps, so that most messages take no lock that connections share.
+const CLAIM_STEP_BYTES: usize = 16 * 1024;
+
+/// Tells a tail from the earlier and later ones of its partition. There can be a gap between two of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct TailId(pub(super) u64);
+
+/// Each matching message before the offset is in the mailbox, or was taken from it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cursor {
+    /// This tail brings the later ones. So the same holds for all that it has passed.
+    AtTail(u64, TailId),
+    /// The session has to read the later ones by itself.
+    Behind(u64),
+}
+
+#[derive(Debug)]
+pub(super) struct Mailbox {
+    pub(super) contents: Mutex<Contents>,
+    /// Notified when an empty mailbox gets a message.
+    pub(super) filled: Notify,
+}
+
+#[derive(Debug)]
+pub(super) struct Contents {
+    pub(super) cursors: BTreeMap<PartitionKey, Cursor>,
+    pub(super) messages: VecDeque<Arc<LoggedMessage>>,
+    bytes: usize,
+    claim: Claim,
+}
+
+/// An entry in the tree of subscribers.
+#[derive(Clone, Debug)]
+pub(super) struct Route {
+    pub(super) mailbox: Arc<Mailbox>,
+    pub(super) place: Arc<ListIndex>,
+}
+
+impl TreeEntry for Route {
+    fn place(&self) -> &ListIndex {
+        &self.place
+    }
+}
+
+impl Mailbox {
+    pub(super) fn new(claim: Claim) -> Self {
+        let contents = Contents { cursors: BTreeMap::new(), messages: VecDeque::new(), bytes: 0, claim };
+        Self { contents: Mutex::new(contents), filled: Notify::new() }
+    }
+
+    /// Takes a message from the tail, once however many filters match. Returns `false` if the session is behind.
+    pub(super) fn offer(&self, tail: TailId, message: &Arc<LoggedMessage>) -> bool {
+        let place = message.place;
+        let mut contents = self.contents.lock();
+        let next = match contents.cursors.get(&place.partition) {
+            Some(&Cursor::AtTail(next, joined)) if joined == tail => next,
+            _ => return false,
+        };
+        if place.offset < next {
+            return true;
+        }
+        if contents.messages.is_empty() {
+            self.filled.notify_one();
+        }
+        let has_room = contents.push(message);
+        let cursor = if has_room { Cursor::AtTail(place.offset + 1, tail) } else { Cursor::Behind(place.offset) };
+        contents.cursors.insert(place.partition, cursor);
+        has_room
+    }
+}
+
+impl Contents {
+    /// An empty mailbox takes any message. So a session goes on even if stalled ones hold all memory.
+    pub(super) fn push(&mut self, message: &Arc<LoggedMessage>) -> bool {
+        let bytes = self.bytes + message.memory_bytes;
+        let claimed = bytes.next_multiple_of(CLAIM_STEP_BYTES);
+        if self.messages.is_empty() {
+            self.claim.force(claimed);
+        } else if bytes > MAILBOX_BYTES_MAX || !self.claim.try_resize(claimed) {
+            return false;
+        }
+        self.bytes = bytes;
+        self.messages.push_back(Arc::clone(message));
+        true
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Arc<LoggedMessage>> {
+        let message = self.messages.pop_front()?;
+        self.bytes -= message.memory_bytes;
+        self.claim.force(self.bytes.next_multiple_of(CLAIM_STEP_BYTES));
+        if self.messages.is_empty() {
+            self.messages.shrink_to(64);
+        }
+        Some(message)
+    }
+}

@@ -1,0 +1,137 @@
+//! Knows the partitions that have topics, and runs a tail for each one that a session of this server wants.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use liftbridge_broker::{Broker, FetchGoal};
+use liftbridge_mqtt_state::{Filter, LogPlace, PartitionKey, TopicStreams};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use super::tail::{Subscribers, Tail};
+use super::topic_partition::{LoggedMessage, TopicPartition};
+
+/// Changes of the metadata within this time cost one look at all streams.
+const METADATA_PAUSE: Duration = Duration::from_millis(20);
+
+/// The partitions that have topics, at one version of the metadata.
+#[derive(Debug, Default)]
+pub(crate) struct Partitions {
+    version: u64,
+    by_key: BTreeMap<PartitionKey, Arc<TopicPartition>>,
+    /// Also those that are being restored. They are not read before their sessions have their positions back.
+    stream_ids: BTreeSet<u64>,
+}
+
+impl Partitions {
+    pub(crate) fn for_filters(&self, filters: &[Filter]) -> Vec<Arc<TopicPartition>> {
+        let can_match = |partition: &&Arc<TopicPartition>| filters.iter().any(|filter| partition.can_match(filter));
+        self.by_key.values().filter(can_match).cloned().collect()
+    }
+
+    /// Whether a partition that another server has named may be unknown only because this server's metadata is older.
+    pub(super) fn may_come(&self, key: PartitionKey) -> bool {
+        !self.by_key.contains_key(&key) && (self.stream_ids.contains(&key.stream) || key.stream > self.version)
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Router {
+    broker: Broker,
+    streams: TopicStreams,
+    partitions: Mutex<Arc<Partitions>>,
+    pub(super) subscribers: Arc<Subscribers>,
+    tails: Mutex<BTreeMap<PartitionKey, Arc<Tail>>>,
+    /// Tells sessions that there are other partitions, or that a tail has ended.
+    pub(super) changes: watch::Sender<()>,
+    stopping: CancellationToken,
+}
+
+impl Router {
+    pub(crate) fn start(broker: Broker, streams: TopicStreams, stopping: CancellationToken) -> Arc<Self> {
+        let router = Arc::new(Self {
+            broker,
+            streams,
+            partitions: Mutex::default(),
+            subscribers: Arc::default(),
+            tails: Mutex::default(),
+            changes: watch::Sender::default(),
+            stopping: stopping.clone(),
+        });
+        tokio::spawn(stopping.run_until_cancelled_owned(Arc::clone(&router).follow_metadata()));
+        router
+    }
+
+    /// The partitions as this server knows them now.
+    pub(crate) fn partitions(&self) -> Arc<Partitions> {
+        let mut known = self.partitions.lock();
+        let version = self.broker.mqtt().metadata_version();
+        if version != known.version {
+            let mut by_key = BTreeMap::new();
+            let streams = self.broker.mqtt().streams(&self.streams);
+            let stream_ids = streams.iter().map(|stream| stream.id.get()).collect();
+            for stream in streams.iter().filter(|stream| !stream.is_being_restored) {
+                for partition in 0..stream.partition_count {
+                    let key = PartitionKey { stream: stream.id.get(), partition };
+                    let stream = stream.name.clone();
+                    let partition =
+                        TopicPartition { broker: self.broker.clone(), streams: self.streams.clone(), stream, key };
+                    by_key.insert(key, Arc::new(partition));
+                }
+            }
+            self.changes.send_if_modified(|()| by_key.keys().ne(known.by_key.keys()));
+            *known = Arc::new(Partitions { version, by_key, stream_ids });
+        }
+        Arc::clone(&known)
+    }
+
+    /// A message that was in flight. `None` if the log no longer has it. The error says why the session waits.
+    pub(crate) async fn message_at(&self, place: LogPlace) -> Result<Option<Arc<LoggedMessage>>, String> {
+        let partitions = self.partitions();
+        if partitions.may_come(place.partition) {
+            return Err("its server does not know a partition yet".to_owned());
+        }
+        let Some(partition) = partitions.by_key.get(&place.partition) else { return Ok(None) };
+        let fetched = partition.read_for_session(place.offset, 1).await?;
+        if fetched.next.get() == place.offset {
+            // A new leader has the message before it knows that it is committed. Only a shorter log has lost it.
+            let after = partition.read(place.offset + 1, FetchGoal::Position).await;
+            if after.map_err(|error| partition.trouble(error))?.start.get() > place.offset {
+                return Err(partition.trouble("a message waits for the archive, or for the replicas of a new leader"));
+            }
+        }
+        let record = fetched.records.first().filter(|record| record.offset.get() == place.offset);
+        Ok(record.and_then(|record| partition.message_of(record)))
+    }
+
+    pub(super) fn tail(self: &Arc<Self>, partition: &Arc<TopicPartition>) -> Arc<Tail> {
+        let mut tails = self.tails.lock();
+        let tail = Arc::clone(tails.entry(partition.key).or_insert_with(|| {
+            let tail = Arc::new(Tail::new(Arc::clone(partition), Arc::clone(&self.subscribers)));
+            tokio::spawn(self.stopping.clone().run_until_cancelled_owned(Arc::clone(self).run(Arc::clone(&tail))));
+            tail
+        }));
+        self.subscribers.tail_count.store(tails.len(), Ordering::Relaxed);
+        tail
+    }
+
+    async fn run(self: Arc<Self>, tail: Arc<Tail>) {
+        // This task and the map have one reference each.
+        tail.follow(|| Arc::strong_count(&tail) > 2 || Instant::now() < *tail.wanted_until.lock()).await;
+        let mut tails = self.tails.lock();
+        tails.remove(&tail.partition.key);
+        self.subscribers.tail_count.store(tails.len(), Ordering::Relaxed);
+        tail.is_over.store(true, Ordering::Release);
+        self.changes.send_if_modified(|()| Arc::strong_count(&tail) > 1);
+    }
+
+    async fn follow_metadata(self: Arc<Self>) {
+        while self.broker.mqtt().metadata_version_after(self.partitions().version).await.is_some() {
+            sleep(METADATA_PAUSE).await;
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Cuts the bytes of a client into packets. Memory is claimed as the bytes arrive, and an idle connection has none.
+
+use std::future::poll_fn;
+use std::mem::MaybeUninit;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use liftbridge_pool::{Claim, ReadDeadline};
+use tokio::io::{AsyncRead, ReadBuf};
+use tokio::time::Instant;
+
+use crate::packet::packet_bytes;
+use crate::refusal::{Reason, Refusal};
+
+const READ_BYTES: usize = 16 * 1024;
+/// The largest packet before the login.
+const CONNECT_BYTES_MAX: usize = 64 * 1024;
+
+/// The client has closed the connection, or it is broken.
+#[derive(Debug)]
+pub(crate) struct Closed;
+
+pub(crate) struct Input {
+    socket: Pin<Box<dyn AsyncRead + Send + Sync>>,
+    buffer: Vec<u8>,
+    /// Where the next packet begins.
+    start: usize,
+    pub(crate) claim: Claim,
+    pub(crate) packet_bytes_max: usize,
+    request_time: Duration,
+    /// Set while a part of a packet is missing.
+    deadline: Option<ReadDeadline>,
+    /// When bytes have last arrived.
+    pub(crate) heard_at: Instant,
+}
+
+impl Input {
+    pub(crate) fn new(socket: impl AsyncRead + Send + Sync + 'static, claim: Claim, request_time: Duration) -> Self {
+        Self {
+            socket: Box::pin(socket),
+            buffer: Vec::new(),
+            start: 0,
+            claim,
+            packet_bytes_max: CONNECT_BYTES_MAX,
+            request_time,
+            deadline: None,
+            heard_at: Instant::now(),
+        }
+    }
+
+    /// The next packet, if all of it has arrived.
+    pub(crate) fn next_packet(&mut self) -> Result<Option<&[u8]>, Refusal> {
+        let Some(bytes) = self.whole_packet_bytes()? else { return Ok(None) };
+        self.deadline = None;
+        self.start += bytes;
+        Ok(Some(&self.buffer[self.start - bytes..self.start]))
+    }
+
+    /// When the rest of a begun packet is too late.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.deadline.as_ref().map(ReadDeadline::deadline)
+    }
+
+    /// Waits for more bytes, unless [`Self::next_packet`] has something to say. Cancel safe.
+    pub(crate) async fn read(&mut self) -> Result<(), Closed> {
+        if self.whole_packet_bytes() != Ok(None) {
+            return Ok(());
+        }
+        if self.start > 0 {
+            self.buffer = self.buffer.split_off(std::mem::take(&mut self.start));
+        }
+        if !self.buffer.is_empty() && self.deadline.is_none() {
+            // The caller has to learn of this deadline before it waits.
+            self.deadline = Some(ReadDeadline::new(self.request_time));
+            return Ok(());
+        }
+        self.claim.grow_until_complete(self.buffer.len() + READ_BYTES).await;
+        poll_fn(|context| self.poll_read(context)).await
+    }
+
+    /// Reads until the client closes. Closing a socket with unread bytes could destroy our last packets.
+    pub(crate) async fn discard_rest(mut self) {
+        let _ = tokio::io::copy(&mut self.socket, &mut tokio::io::sink()).await;
+    }
+
+    fn poll_read(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Closed>> {
+        let mut room = [MaybeUninit::uninit(); READ_BYTES];
+        let mut room = ReadBuf::uninit(&mut room);
+        if ready!(self.socket.as_mut().poll_read(context, &mut room)).is_err() || room.filled().is_empty() {
+            return Poll::Ready(Err(Closed));
+        }
+        self.buffer.extend_from_slice(room.filled());
+        self.heard_at = Instant::now();
+        if let Some(deadline) = &mut self.deadline {
+            deadline.on_bytes(room.filled().len());
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    fn whole_packet_bytes(&self) -> Result<Option<usize>, Refusal> {
+        let unread = &self.buffer[self.start..];
+        let limit = self.packet_bytes_max;
+        match packet_bytes(unread)? {
+            Some(bytes) if bytes > limit => {
+                Err(Reason::TooLarge.because(format_args!("a packet has {bytes} bytes, and the limit is {limit}")))
+            }
+            bytes => Ok(bytes.filter(|bytes| *bytes <= unread.len())),
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! The metrics of the listener, and its log lines about clients.
+
+use std::time::Duration;
+
+use metrics::{Counter, Gauge, counter, describe_counter, describe_gauge, gauge};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tracing::warn;
+
+use crate::refusal::{Reason, Refusal};
+
+const CONNECTIONS: &str = "liftbridge_mqtt_connections";
+const CLOSED: &str = "liftbridge_mqtt_connections_closed_total";
+const RECEIVED: &str = "liftbridge_mqtt_messages_received_total";
+const REFUSED: &str = "liftbridge_mqtt_messages_refused_total";
+const DELIVERED: &str = "liftbridge_mqtt_messages_delivered_total";
+const SKIPPED: &str = "liftbridge_mqtt_messages_skipped_total";
+const MISSED: &str = "liftbridge_mqtt_missed_total";
+pub(crate) const CATCH_UP_RECORDS: &str = "liftbridge_mqtt_catch_up_records_total";
+
+/// A client that is refused connects again at once, so not every time is logged.
+const LOG_PAUSE: Duration = Duration::from_secs(1);
+
+/// Why a subscriber does not get a message that matches its filter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Skipped {
+    Expired,
+    TooLarge,
+    Denied,
+}
+
+#[derive(Debug)]
+pub(crate) struct Metrics {
+    pub(crate) connections: Gauge,
+    pub(crate) received: Counter,
+    pub(crate) delivered: Counter,
+    pub(crate) missed: Counter,
+    logged_at: Mutex<Option<Instant>>,
+}
+
+impl Metrics {
+    pub(crate) fn new() -> Self {
+        describe_gauge!(CONNECTIONS, "Connections of MQTT's clients.");
+        describe_counter!(CLOSED, "Connections of MQTT's clients that the server has refused or closed, by reason.");
+        describe_counter!(RECEIVED, "Messages that MQTT's clients have published.");
+        describe_counter!(REFUSED, "Messages of MQTT's clients that can never be stored, by reason.");
+        describe_counter!(DELIVERED, "Messages that were sent to MQTT's clients.");
+        describe_counter!(SKIPPED, "Messages that matched an MQTT subscription and were not sent, by reason.");
+        describe_counter!(MISSED, "Offsets that were removed before an MQTT session had passed them.");
+        describe_counter!(CATCH_UP_RECORDS, "Records that were read for MQTT sessions that were away or slow.");
+        counter!(CATCH_UP_RECORDS).increment(0);
+        Self {
+            connections: gauge!(CONNECTIONS),
+            received: counter!(RECEIVED),
+            delivered: counter!(DELIVERED),
+            missed: counter!(MISSED),
+            logged_at: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn on_closed(&self, client: &str, refusal: &Refusal) {
+        counter!(CLOSED, "reason" => refusal.reason.label()).increment(1);
+        let is_usual = matches!(refusal.reason, Reason::ShuttingDown | Reason::KeepAlive | Reason::Kicked);
+        if !is_usual && self.is_log_due() {
+            warn!(client, reason = refusal.text, "an MQTT connection is closed");
+        }
+    }
+
+    pub(crate) fn on_refused(&self, client: &str, refusal: &Refusal) {
+        counter!(REFUSED, "reason" => refusal.reason.label()).increment(1);
+        if self.is_log_due() {
+            warn!(client, reason = refusal.text, "an MQTT message is refused");
+        }
+    }
+
+    pub(crate) fn on_skipped(&self, skipped: Skipped) {
+        let reason = match skipped {
+            Skipped::Expired => "expired",
+            Skipped::TooLarge => "too_large",
+            Skipped::Denied => "denied",
+        };
+        counter!(SKIPPED, "reason" => reason).increment(1);
+    }
+
+    fn is_log_due(&self) -> bool {
+        let mut logged_at = self.logged_at.lock();
+        let is_due = logged_at.is_none_or(|at| at.elapsed() >= LOG_PAUSE);
+        if is_due {
+            *logged_at = Some(Instant::now());
+        }
+        is_due
+    }
+}

@@ -1,0 +1,178 @@
+//! A member of a shared subscription. It takes messages from the subscription's queue, keeps their locks alive, and
+//! brings the client's acks back.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_auth::{Action, Authorized};
+use liftbridge_broker::{SettleResult, TakenMessage, UseQueue};
+use liftbridge_gate::{Caller, Need};
+use liftbridge_mqtt_state::Filter;
+use liftbridge_pool::Claim;
+use liftbridge_queues::{Ticket, Verdict};
+use parking_lot::Mutex;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep, timeout_at};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use crate::context::Context;
+use crate::delivery::Delivery;
+
+/// The most messages that one member holds. That also bounds both channels.
+const HELD_MAX: u16 = 32;
+/// A take is never cancelled, because its messages would stay locked. So it is short.
+const TAKE_WAIT: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// The pause after the queue could not be created, or could not get a new stream.
+const JOIN_PAUSE: Duration = Duration::from_secs(10);
+const SETTLE_ATTEMPTS: usize = 5;
+/// A third of the queue's lock.
+const EXTEND_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A verdict on its way to the queue. Its message counts as held until it is there.
+struct Settling {
+    ticket: Ticket,
+    verdict: Verdict,
+    _place: Option<OwnedSemaphorePermit>,
+}
+
+/// A message that is locked for one member. If it is dropped without a verdict, it goes back to the queue.
+pub(crate) struct Locked {
+    pub(crate) filter: Filter,
+    pub(crate) delivery: Delivery,
+    ticket: Ticket,
+    verdict: Verdict,
+    verdicts: UnboundedSender<Settling>,
+    place: Option<OwnedSemaphorePermit>,
+    _memory: Claim,
+}
+
+impl Locked {
+    pub(crate) fn settle(mut self, verdict: Verdict) {
+        self.verdict = verdict;
+    }
+}
+
+impl Drop for Locked {
+    fn drop(&mut self) {
+        // The receiver lives as long as any sender.
+        let _ = self.verdicts.send(Settling {
+            ticket: self.ticket,
+            verdict: self.verdict.clone(),
+            _place: self.place.take(),
+        });
+    }
+}
+
+pub(crate) struct Member {
+    pub(crate) context: Arc<Context>,
+    pub(crate) caller: Caller,
+    pub(crate) filter: Filter,
+    pub(crate) connection: UnboundedSender<Box<Locked>>,
+}
+
+impl Member {
+    /// Takes messages until the guard is dropped. It settles those that it has taken after that, too.
+    pub(crate) fn start(self, receive_max: u16) -> DropGuard {
+        let left = CancellationToken::new();
+        let guard = left.clone().drop_guard();
+        tokio::spawn(self.caller.clone().in_turns(async move {
+            let places = Arc::new(Semaphore::new(HELD_MAX.min(receive_max).into()));
+            let (verdicts, receiver) = unbounded_channel();
+            let held = Mutex::default();
+            tokio::join!(self.take_all(&left, places, &held, verdicts), self.settle_all(&held, receiver));
+        }));
+        guard
+    }
+
+    async fn take_all(
+        &self,
+        left: &CancellationToken,
+        places: Arc<Semaphore>,
+        held: &Mutex<Vec<Ticket>>,
+        verdicts: UnboundedSender<Settling>,
+    ) {
+        let mut join_at = Instant::now();
+        while left.run_until_cancelled(places.acquire()).await.is_some() {
+            // A member that holds nothing goes on even if its user has no memory left.
+            let has_room = held.lock().is_empty() || self.caller.claim_for_deliveries().try_resize(1);
+            let taken = if has_room { self.take(places.available_permits(), &mut join_at).await } else { None };
+            let Some(taken) = taken else {
+                sleep(RETRY_PAUSE).await;
+                continue;
+            };
+            for TakenMessage { ticket, route, record, .. } in taken {
+                // The queue delivers only messages with a valid topic.
+                let Some(delivery) = Delivery::of_record(&self.context.streams, &route.stream, &record) else {
+                    continue;
+                };
+                let mut memory = self.caller.claim_for_deliveries();
+                memory.force(delivery.message.memory_bytes());
+                held.lock().push(ticket);
+                let _ = self.connection.send(Box::new(Locked {
+                    filter: self.filter.clone(),
+                    delivery,
+                    ticket,
+                    verdict: Verdict::Release,
+                    verdicts: verdicts.clone(),
+                    place: Arc::clone(&places).try_acquire_owned().ok(),
+                    _memory: memory,
+                }));
+            }
+        }
+    }
+
+    /// `None` if the client has lost its right, or the queue cannot be reached. `queues describe` shows the cause.
+    async fn take(&self, count: usize, join_at: &mut Instant) -> Option<Vec<TakenMessage>> {
+        let Context { broker, streams, router, .. } = &*self.context;
+        if !self.filter.subjects().all(|subject| self.caller.may(Need::on(Action::SubscribeToSubject, &subject))) {
+            return None;
+        }
+        let partitions = router.partitions().for_filters(std::slice::from_ref(&self.filter));
+        let known = broker.mqtt().share(&self.filter);
+        let is_complete = known.is_some_and(|queue| partitions.iter().all(|it| queue.streams.contains_key(&it.stream)));
+        if !is_complete && Instant::now() >= *join_at {
+            let joined = broker.mqtt().join_share(&self.caller.admit_mqtt_session().ok()?, streams, &self.filter).await;
+            if let Err(error) = joined {
+                tracing::warn!(filter = self.filter.as_str(), %error, "a shared subscription lacks some of its streams");
+                *join_at = Instant::now() + JOIN_PAUSE;
+            }
+        }
+        let queue = broker.mqtt().share(&self.filter)?;
+        broker.queues().take(&Authorized::internal(UseQueue(queue)), count.try_into().ok()?, TAKE_WAIT).await.ok()
+    }
+
+    async fn settle_all(&self, held: &Mutex<Vec<Ticket>>, mut receiver: UnboundedReceiver<Settling>) {
+        let mut extend_at = Instant::now() + EXTEND_INTERVAL;
+        loop {
+            let mut settling = Vec::new();
+            if timeout_at(extend_at, receiver.recv_many(&mut settling, HELD_MAX.into())).await == Ok(0) {
+                return;
+            }
+            let mut verdicts = Vec::from_iter(settling.iter().map(|it| (it.ticket, it.verdict.clone())));
+            held.lock().retain(|ticket| verdicts.iter().all(|(settled, _)| settled != ticket));
+            if Instant::now() >= extend_at {
+                verdicts.extend(held.lock().iter().map(|ticket| (*ticket, Verdict::Extend)));
+                extend_at = Instant::now() + EXTEND_INTERVAL;
+            }
+            self.settle(verdicts).await;
+        }
+    }
+
+    /// If a verdict does not get through, its message is delivered again.
+    async fn settle(&self, mut verdicts: Vec<(Ticket, Verdict)>) {
+        let queues = self.context.broker.queues();
+        let Some(queue) = queues.known(self.filter.as_str()) else { return };
+        verdicts.retain(|(ticket, _)| ticket.queue == queue.id);
+        let request = Authorized::internal(UseQueue(queue));
+        for _ in 0..SETTLE_ATTEMPTS {
+            let mut results = queues.settle(&request, verdicts.clone()).await.unwrap_or_default().into_iter();
+            verdicts.retain(|_| results.next() == Some(SettleResult::Unavailable));
+            if verdicts.is_empty() {
+                return;
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! MQTT byte by byte. `conformance/mqtt` has the tests with real clients.
+
+use liftbridge_tests::admin::admin;
+use liftbridge_tests::server::{Options, Server, within};
+use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use crate::fixtures::directory_with;
+
+/// Version 3.1.1, the client id `d`, and a session that is kept.
+const CONNECT: &[u8] = b"\x10\x0D\0\x04MQTT\x04\0\0\0\0\x01d";
+const NEW_SESSION: &[u8] = b"\x20\x02\0\0";
+const SESSION_PRESENT: &[u8] = b"\x20\x02\x01\0";
+
+struct Device(TcpStream);
+
+impl Device {
+    async fn connect(server: &Server, connack: &[u8]) -> Self {
+        let mut device = Self(TcpStream::connect(server.mqtt.unwrap()).await.unwrap());
+        device.exchange(CONNECT, connack).await;
+        device
+    }
+
+    async fn exchange(&mut self, sent: &[u8], expected: &[u8]) {
+        self.0.write_all(sent).await.unwrap();
+        let mut received = vec![0; expected.len()];
+        within("the server's packets", self.0.read_exact(&mut received)).await.unwrap();
+        assert_eq!(received.escape_ascii().to_string(), expected.escape_ascii().to_string());
+    }
+}
+
+fn options() -> Options {
+    Options::default().with_argument("--mqtt-listen=127.0.0.1:0")
+}
+
+#[tokio::test]
+async fn qos_2_goes_on_in_both_directions_after_a_kill() {
+    let data = TempDir::new().unwrap();
+    let server = Server::start_with(data.path(), &options()).await;
+    let mut device = Device::connect(&server, NEW_SESSION).await;
+    device.exchange(b"\x34\x06\0\x01t\0\x07a", b"\x50\x02\0\x07").await;
+    device.exchange(b"\x82\x06\0\x01\0\x01t\x02", b"\x90\x03\0\x01\x02").await;
+    admin(&server, &["publish", "mqtt", "b", "--key", "t", "--header", "MQTT-QoS=2"]).await.succeeded();
+    device.exchange(b"", b"\x34\x06\0\x01t\0\x01b").await;
+    server.kill().await;
+
+    let server = Server::start_with(data.path(), &options()).await;
+    let mut device = Device::connect(&server, SESSION_PRESENT).await;
+    device.exchange(b"", b"\x3C\x06\0\x01t\0\x01b").await;
+    device.exchange(b"\x3C\x06\0\x01t\0\x07a", b"\x50\x02\0\x07").await;
+    assert_eq!(admin(&server, &["subscribe", "mqtt", "--values"]).await.succeeded(), "a\nb\n");
+}
+
+#[tokio::test]
+async fn the_session_and_the_retained_message_of_level_22_go_on() {
+    let directory = directory_with("mqtt-v22");
+    let options = options().with_config("streams.retention.max.age: 0").with_config("cursors.stream.partitions: 0");
+    let server = Server::start_with(&directory.path().join("data"), &options).await;
+    let mut device = Device::connect(&server, SESSION_PRESENT).await;
+    device.exchange(b"", b"\x32\x0B\0\x01t\0\x01waited").await;
+    device.exchange(b"\x82\x06\0\x01\0\x01r\0", b"\x90\x03\0\x01\0\x31\x07\0\x01rkept").await;
+}

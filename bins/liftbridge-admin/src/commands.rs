@@ -20,6 +20,7 @@ mod keys;
 mod links;
 mod log;
 mod login;
+mod mqtt;
 mod partitions;
 mod producers;
 mod publish;
@@ -73,6 +74,9 @@ pub(crate) enum Command {
     /// List transactions, abort one that holds readers back, or delete its name.
     #[command(subcommand)]
     Transactions(transactions::TransactionsCommand),
+    /// List the sessions of MQTT's clients, or end one.
+    #[command(subcommand)]
+    Mqtt(mqtt::MqttCommand),
     /// Look at consumer groups, and move those without members.
     #[command(subcommand)]
     Groups(groups::GroupsCommand),
@@ -152,6 +156,7 @@ pub(crate) async fn run(arguments: Arguments, program: Program) -> Result<(), Fa
         Command::Cluster(command) => cluster::run(&command, &connection.connect().await?, &mut output).await,
         Command::Partitions(command) => partitions::run(&command, &connection.connect().await?, &mut output).await,
         Command::Producers(command) => producers::run(&command, &connection.connect().await?, &mut output).await,
+        Command::Mqtt(command) => mqtt::run(&command, &connection.connect().await?, &mut output).await,
         Command::Transactions(command) => transactions::run(&command, &connection.connect().await?, &mut output).await,
         Command::Groups(command) => groups::run(&command, &connection.connect().await?, &mut output).await,
         Command::Queues(command) => queues::run(command, &connection.connect().await?, &mut output).await,

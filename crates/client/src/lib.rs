@@ -62,6 +62,7 @@ mod limits;
 mod links;
 mod master_keys;
 mod moves;
+mod mqtt_sessions;
 mod operations;
 mod platform;
 mod positions;
@@ -130,6 +131,7 @@ pub use links::{
 };
 pub use master_keys::{KeysChange, ServerKeys};
 pub use moves::{DrainProgress, MoveProgress, MoveSelection, MoveStage, MovesReport};
+pub use mqtt_sessions::{MqttSession, MqttSessions};
 pub use operations::{
     BlockedQueue, DescribedServer, DescribedServers, Diagnosis, ProducerNameInfo, ProducerNames, ServerCalls,
     ShownSetting, StreamSize, UpgradeState,

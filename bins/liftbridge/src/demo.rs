@@ -92,7 +92,7 @@ fn show_steps(server: &DemoServer) -> Result<(), DemoError> {
 }
 
 fn invite(server: &DemoServer) -> io::Result<()> {
-    let demo_server::Addresses { grpc, http, kafka, nats } = &server.addresses;
+    let demo_server::Addresses { grpc, http, kafka, nats, mqtt } = &server.addresses;
     let program = as_typed(&std::env::current_exe()?);
     writeln!(
         io::stdout(),
@@ -102,6 +102,7 @@ gRPC     {grpc}
 HTTP     {http}
 Kafka    {kafka}
 NATS     {nats}
+MQTT     {mqtt}
 
 Try in another terminal:
 
@@ -109,7 +110,7 @@ Try in another terminal:
   kcat -b {kafka} -C -t weather -c 2
   {program} admin --address {grpc} streams list
 
-A server with the same protocols that keeps its data: {program} server --kafka-listen on --embedded-nats
+A server with the same protocols that keeps its data: {program} server --kafka-listen on --embedded-nats --mqtt-listen on
 
 Ctrl-C stops the server and deletes its data."
     )

@@ -18,11 +18,12 @@ struct Listener {
     port: u16,
 }
 
-const LISTENERS: [Listener; 4] = [
+const LISTENERS: [Listener; 5] = [
     Listener { clients: "gRPC", variable: "LIFTBRIDGE_LISTEN", port: 9292 },
     Listener { clients: "HTTP", variable: "LIFTBRIDGE_HTTP_LISTEN", port: 9293 },
     Listener { clients: "Kafka's clients", variable: "LIFTBRIDGE_KAFKA_LISTEN", port: 9092 },
     Listener { clients: "NATS clients", variable: "LIFTBRIDGE_NATS_LISTEN", port: 4222 },
+    Listener { clients: "MQTT's clients", variable: "LIFTBRIDGE_MQTT_LISTEN", port: 1883 },
 ];
 
 /// Where the server listens.
@@ -32,6 +33,7 @@ pub(super) struct Addresses {
     pub(super) http: String,
     pub(super) kafka: String,
     pub(super) nats: String,
+    pub(super) mqtt: String,
 }
 
 /// A running server. Dropping it ends the server and deletes its data.
@@ -107,6 +109,7 @@ impl Addresses {
             http: address("http=")?,
             kafka: address("kafka=")?,
             nats: address("nats=")?,
+            mqtt: address("mqtt=")?,
         })
     }
 }

@@ -61,3 +61,20 @@ async fn the_session_and_the_retained_message_of_level_22_go_on() {
     device.exchange(b"", b"\x32\x0B\0\x01t\0\x01waited").await;
     device.exchange(b"\x82\x06\0\x01\0\x01r\0", b"\x90\x03\0\x01\0\x31\x07\0\x01rkept").await;
 }
+
+#[tokio::test]
+async fn a_read_only_stream_takes_subscribers_and_a_will_waits_until_it_is_writable() {
+    let data = TempDir::new().unwrap();
+    let server = Server::start_with(data.path(), &options().with_argument("--level=debug")).await;
+    let mut with_will = Device(TcpStream::connect(server.mqtt.unwrap()).await.unwrap());
+    with_will.exchange(b"\x10\x16\0\x04MQTT\x04\x06\0\0\0\x01w\0\x01t\0\x04gone", NEW_SESSION).await;
+    with_will.exchange(b"\x32\x06\0\x01t\0\x01a", b"\x40\x02\0\x01").await;
+    admin(&server, &["streams", "set-readonly", "mqtt"]).await.succeeded();
+    admin(&server, &["mqtt", "kick", "w", "--yes"]).await.succeeded();
+
+    let mut device = Device::connect(&server, NEW_SESSION).await;
+    device.exchange(b"\x82\x06\0\x01\0\x01#\0", b"\x90\x03\0\x01\0").await;
+    server.stderr().line_with("the will of an MQTT client waits").await.unwrap();
+    admin(&server, &["streams", "set-readonly", "mqtt", "--off"]).await.succeeded();
+    device.exchange(b"", b"\x30\x07\0\x01tgone").await;
+}

@@ -75,6 +75,11 @@ async fn publish_wills(node: Weak<Node>, shard: Arc<Shard<Sessions>>) {
     }
 }
 
+/// An operator makes a stream read-only for a while. A mirror, which has another error, stays so.
+fn is_transient(error: &TopicError) -> bool {
+    error.kind().passes() || matches!(error, TopicError::Stream(PublishError::Readonly { .. }))
+}
+
 impl MqttCalls<'_> {
     async fn next_wills(
         self,
@@ -94,7 +99,10 @@ impl MqttCalls<'_> {
     async fn settle_will(self, shard: &Shard<Sessions>, due: &DueWill) {
         match self.publish_will(due).await {
             Ok(()) => {}
-            Err(error) if error.kind().passes() => return sleep(TICK).await,
+            Err(error) if is_transient(&error) => {
+                tracing::debug!(client_id = due.will.publisher.client_id, %error, "the will of an MQTT client waits");
+                return sleep(TICK).await;
+            }
             Err(error) => {
                 metrics::counter!(WILLS_REFUSED).increment(1);
                 tracing::warn!(client_id = due.will.publisher.client_id, %error, "the will of an MQTT client is refused");
@@ -110,7 +118,7 @@ impl MqttCalls<'_> {
         let request = Authorized::internal(self.route(streams, &message.topic, stored));
         // Present subscribers get the will even if the table has no room for it.
         let retained = if message.retain { self.retain(&request, will.clone()).await } else { Ok(()) };
-        if retained.as_ref().is_err_and(|error| error.kind().passes()) {
+        if retained.as_ref().is_err_and(is_transient) {
             return retained;
         }
         let (reply, outcome) = PublishReply::one();

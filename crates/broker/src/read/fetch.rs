@@ -91,7 +91,8 @@ impl ReadCalls<'_> {
             stream: stream.as_str().to_owned(),
             partition: partition.to_wire(),
             start,
-            stop: StopPosition::OnCancel,
+            // This means no stop. `OnCancel` stops at the last message of a read-only partition, and fails at its end.
+            stop: StopPosition::Offset(-1),
             isolation,
             reverse: false,
             resume: !matches!(goal, FetchGoal::Wait(_)),

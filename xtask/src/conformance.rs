@@ -5,6 +5,7 @@ pub(crate) mod http;
 pub(crate) mod kafka;
 pub(crate) mod libraries;
 pub(crate) mod manual;
+pub(crate) mod mqtt;
 pub(crate) mod operations;
 pub(crate) mod pytest;
 pub(crate) mod readme;
@@ -23,6 +24,8 @@ pub(crate) enum Suite {
     Kafka(kafka::KafkaArguments),
     /// Runs the examples, and the commands of the manual. Needs Python, Node.js, Go, Java, Maven, curl and kcat.
     Manual(manual::ManualArguments),
+    /// Runs the clients of MQTT. Needs Python, Node.js, Go, Mosquitto and kcat.
+    Mqtt(mqtt::MqttArguments),
     /// Runs the tools of operators. Needs Python, Node.js, Chromium, promtool, helm, mandoc and systemd-analyze.
     Operations(operations::OperationsArguments),
     /// Runs the commands and programs of the README in their order. Needs Python, Go, curl and kcat.

@@ -105,6 +105,7 @@ fn main() -> ExitCode {
         Command::Conformance { suite: Some(conformance::Suite::Manual(arguments)) } => {
             conformance::manual::run(&arguments)
         }
+        Command::Conformance { suite: Some(conformance::Suite::Mqtt(arguments)) } => conformance::mqtt::run(&arguments),
         Command::Console(arguments) => conformance::operations::console(&arguments),
         Command::UpgradeTest(arguments) => conformance::operations::upgrade(&arguments),
         Command::ConformanceHttp(arguments) => conformance::http::run(&arguments),

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::runner::{Lane, Step};
-use crate::conformance::{http, kafka, manual, operations, pytest, readme, security};
+use crate::conformance::{http, kafka, manual, mqtt, operations, pytest, readme, security};
 use crate::workspace::{Failure, build_programs, cargo, output_of, root, run as run_command, shown, target_directory};
 use crate::{
     all_tests, cluster_test, conformance, dist, layers, lint, other_systems, packages, released, sim, site, tidy,
@@ -47,6 +47,7 @@ const KAFKA: &[&str] = &[
     "conformance/kafka/",
 ];
 const HTTP: &[&str] = &["crates/http/", "crates/ingest-formats/", "crates/listener/", "conformance/http/"];
+const MQTT: &[&str] = &["crates/mqtt", "crates/subject-tree/", "crates/broker/src/mqtt", "conformance/mqtt/"];
 const SECURITY: &[&str] = &[
     "crates/auth/",
     "crates/access-wire/",
@@ -136,7 +137,11 @@ pub(super) const PREPARATION: &[Lane] = &[
 /// These need the server's usual ports, and the README's commands need cargo's lock. So they run before all others.
 pub(super) const README: &[Lane] = &[&[
     Step::full("conformance-readme", &[README_COMMANDS], || done(readme::run(&Default::default()))).needing(&["kcat"]),
-    Step::full("conformance-manual", &[MANUAL], || done(manual::run(&Default::default()))).needing(&["kcat", "mvn"]),
+    Step::full("conformance-manual", &[MANUAL], || done(manual::run(&Default::default()))).needing(&[
+        "kcat",
+        "mosquitto_pub",
+        "mvn",
+    ]),
 ]];
 
 /// The steps that may be delayed. Those that need cargo's lock share a lane.
@@ -172,6 +177,7 @@ pub(super) const STAGES: &[&[Lane]] = &[
             "kcat",
             "mandoc",
             "minio",
+            "mosquitto_pub",
             "promtool",
             "systemd-analyze",
         ])],
@@ -179,7 +185,7 @@ pub(super) const STAGES: &[&[Lane]] = &[
             Step::full("conformance-kafka", &[ALL_LISTENERS, KAFKA, STATE_MACHINES, PYTEST], || {
                 done(kafka::run(&Default::default()))
             })
-            .needing(&["kcat", "mvn", "postgresql"]),
+            .needing(&["kcat", "mosquitto_pub", "mvn", "postgresql"]),
             Step::full("cluster-weather", &[STORAGE, CLUSTER_TEST], || done(short_cluster_test("weather", None))),
         ],
         &[
@@ -187,6 +193,8 @@ pub(super) const STAGES: &[&[Lane]] = &[
                 .needing(&["chromium"]),
             Step::full("conformance-security", &[ALL_LISTENERS, SECURITY, PYTEST], || done(security::run_in_ci()))
                 .needing(&["kcat", "postgresql", "slapd"]),
+            Step::full("conformance-mqtt", &[ALL_LISTENERS, MQTT, PYTEST], || done(mqtt::run(&Default::default())))
+                .needing(&["kcat", "mosquitto", "mosquitto_pub"]),
         ],
     ],
     &[&[

@@ -7,7 +7,7 @@ use super::libraries::{Installer, install, install_for_java, install_for_node, i
 use crate::workspace::{Failure, build_programs, root, target_directory};
 
 /// The folders of the suites.
-const SUITES: [&str; 6] = ["readme", "manual", "http", "security", "operations", "kafka"];
+const SUITES: [&str; 7] = ["readme", "manual", "http", "security", "mqtt", "operations", "kafka"];
 
 /// A kind of libraries: the file that lists them in a suite, and the folder that gets them.
 struct Libraries {

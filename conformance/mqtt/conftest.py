@@ -1,0 +1,66 @@
+"""The fixtures that start servers, clients and programs, and end them after each test."""
+
+import pytest
+
+pytest.register_assert_rewrite("server", "devices", "mqtt_server")
+
+from devices import Device, Program
+from mqtt_server import MqttServer
+from server import Cluster
+
+pytest_plugins = ["server_fixtures"]
+
+
+@pytest.fixture
+def settings():
+    """The settings of all servers. A test or a file can override this fixture."""
+    return {}
+
+
+@pytest.fixture
+def new_server(tmp_path, settings, watched):
+    """Makes servers that are not started yet."""
+    return lambda name="server": watched(MqttServer(tmp_path / name, settings))
+
+
+@pytest.fixture
+def server(new_server):
+    """A running server without streams."""
+    server = new_server()
+    server.start()
+    return server
+
+
+@pytest.fixture
+def cluster(new_server):
+    return Cluster(map(new_server, "abc")).start()
+
+
+@pytest.fixture
+def new_device(cleanup):
+    """Makes clients that are not connected yet. It takes the arguments of `Device`."""
+
+    def new(*arguments, **options):
+        device = Device(*arguments, **options)
+        cleanup.callback(device.vanish)
+        return device
+
+    return new
+
+
+@pytest.fixture
+def connect(new_device):
+    """Makes clients that are connected to a server."""
+    return lambda server, *arguments, **options: new_device(*arguments, **options).connect(server)
+
+
+@pytest.fixture
+def background(tmp_path_factory, cleanup):
+    """Starts programs, and waits until they print the text `ready`."""
+
+    def start(*command, ready):
+        program = Program(command, tmp_path_factory.mktemp("program") / "output", ready)
+        cleanup.callback(program.kill)
+        return program
+
+    return start

@@ -1,0 +1,49 @@
+"""Shared subscriptions."""
+
+from devices import HOUR, V3, numbered
+from server import wait_until
+
+JOBS = "$share/workers/jobs/+"
+
+
+def test_each_group_gets_each_message_once(server, connect, new_device):
+    writer = connect(server).publish("jobs/a", "before the subscription", retain=True)
+    slow = new_device(manual_ack=True).connect(server, ReceiveMaximum=1).subscribe(JOBS)
+    auditor = connect(server)
+    assert auditor.try_subscribe("$share/auditors/jobs/+", 2) == 1
+    writer.publish("jobs/a", "held")
+    assert slow.payloads(1) == auditor.payloads(1) == ["held"]
+
+    quick = connect(server, version=V3).subscribe(JOBS)
+    writer.publish("other", *numbered(100, 200)).publish("jobs/b", *numbered(100))
+    for member in [quick, auditor]:
+        assert sorted(member.payloads(100), key=int) == numbered(100)
+    slow.vanish()
+    assert quick.receive() == ("jobs/a", "held")
+
+
+def test_idle_members_share_the_work(server, connect):
+    members = [connect(server).subscribe(JOBS) for _ in range(3)]
+    writer = connect(server)
+    for number in numbered(60):
+        writer.publish("jobs/a", number)
+    wait_until(lambda: sum(member.messages.qsize() for member in members) >= 60, "all jobs")
+    shares = [member.payloads(member.messages.qsize()) for member in members]
+    assert all(shares)
+    assert sorted((job for share in shares for job in share), key=int) == numbered(60)
+
+
+def test_the_queue_lasts_as_long_as_a_subscription(server, connect):
+    worker = connect(server, "worker", keep=HOUR).subscribe(JOBS).disconnect()
+    connect(server).publish("jobs/a", "while away")
+    server.crash_and_start()
+    assert worker.resume(server).payloads(1) == ["while away"]
+    assert len(server.shown("queues", "list")) == 1
+    worker.unsubscribe(JOBS)
+    wait_until(lambda: not server.shown("queues", "list"), "the removal of the queue")
+
+
+def test_a_group_follows_a_new_stream(server, connect):
+    worker = connect(server).subscribe(JOBS)
+    server.create("mqtt.jobs")
+    assert worker.publish("jobs/a", "first").payloads(1) == ["first"]

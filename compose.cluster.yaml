@@ -8,6 +8,7 @@
 #   gRPC           9292, 9392, 9492                9292
 #   Kafka          9092, 9093, 9094                9092
 #   NATS           4222, 4223, 4224                4222
+#   MQTT           1883, 1884, 1885                1883
 #
 # There is no TLS, so keep the ports on 127.0.0.1. docs/docker.md has more.
 name: liftbridge-cluster
@@ -39,6 +40,7 @@ x-settings: &settings
   LIFTBRIDGE_KAFKA_LISTEN: 0.0.0.0:9092,0.0.0.0:19092
   LIFTBRIDGE_NATS_EMBEDDED: "true"
   LIFTBRIDGE_NATS_LISTEN: 0.0.0.0:4222
+  LIFTBRIDGE_MQTT_LISTEN: 0.0.0.0:1883
   # Turns on the HTTP API and the console.
   LIFTBRIDGE_HTTP_LOOPBACK: "true"
   # For `docker compose exec liftbridge-a liftbridge-admin --plaintext-credentials`.
@@ -55,6 +57,7 @@ services:
       - 127.0.0.1:9293:9293
       - 127.0.0.1:9092:19092
       - 127.0.0.1:4222:4222
+      - 127.0.0.1:1883:1883
     environment:
       <<: *settings
       LIFTBRIDGE_CLUSTERING_SERVER_ID: a
@@ -71,6 +74,7 @@ services:
       - 127.0.0.1:9393:9293
       - 127.0.0.1:9093:19092
       - 127.0.0.1:4223:4222
+      - 127.0.0.1:1884:1883
     environment:
       <<: *settings
       LIFTBRIDGE_CLUSTERING_SERVER_ID: b
@@ -87,6 +91,7 @@ services:
       - 127.0.0.1:9493:9293
       - 127.0.0.1:9094:19092
       - 127.0.0.1:4224:4222
+      - 127.0.0.1:1885:1883
     environment:
       <<: *settings
       LIFTBRIDGE_CLUSTERING_SERVER_ID: c

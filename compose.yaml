@@ -1,4 +1,4 @@
-# One server with gRPC, Kafka, NATS, HTTP and the console: docker compose up --wait
+# One server with gRPC, Kafka, NATS, MQTT, HTTP and the console: docker compose up --wait
 #
 #              on this machine         in other containers
 #   console    http://localhost:9293
@@ -6,6 +6,7 @@
 #   gRPC       127.0.0.1:9292          liftbridge:9292
 #   Kafka      127.0.0.1:9092          liftbridge:9092
 #   NATS       127.0.0.1:4222          liftbridge:4222
+#   MQTT       127.0.0.1:1883          liftbridge:1883
 #
 # The server has no login, so keep its ports on 127.0.0.1. docs/docker.md has more.
 name: liftbridge
@@ -20,6 +21,7 @@ services:
       - 127.0.0.1:9293:9293
       - 127.0.0.1:9092:19092
       - 127.0.0.1:4222:4222
+      - 127.0.0.1:1883:1883
     environment:
       LIFTBRIDGE_CLUSTERING_SERVER_ID: liftbridge
       # Clients of gRPC and Kafka connect to the address that the server tells them, and that differs for the two networks.
@@ -29,6 +31,7 @@ services:
       LIFTBRIDGE_KAFKA_ADVERTISE: liftbridge:9092,127.0.0.1:9092
       LIFTBRIDGE_NATS_EMBEDDED: "true"
       LIFTBRIDGE_NATS_LISTEN: 0.0.0.0:4222
+      LIFTBRIDGE_MQTT_LISTEN: 0.0.0.0:1883
       # Turns on the HTTP API and the console, without a login.
       LIFTBRIDGE_HTTP_LOOPBACK: "true"
       # For `docker compose exec liftbridge liftbridge-admin`.

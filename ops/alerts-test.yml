@@ -383,6 +383,22 @@ tests:
               description: 3 messages of mail wait for their copy.
               runbook_url: docs/alerts.md#liftbridgedeadlettersstuck
 
+  - name: MQTT sessions miss messages on one server, and another server has only an old count
+    interval: 1m
+    input_series:
+      - {series: 'liftbridge_mqtt_missed_total{job="liftbridge",instance="a"}', values: 0+2x20 40+0x20}
+      - {series: 'liftbridge_mqtt_missed_total{job="liftbridge",instance="b"}', values: 7+0x40}
+    alert_rule_test:
+      - alertname: LiftbridgeMqttMissesMessages
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: liftbridge}
+            exp_annotations:
+              summary: Messages were removed before an MQTT session had read them.
+              description: Sessions have missed 30 offsets within 15 minutes.
+              runbook_url: docs/alerts.md#liftbridgemqttmissesmessages
+      - {alertname: LiftbridgeMqttMissesMessages, eval_time: 40m, exp_alerts: []}
+
   - interval: 1m
     input_series:
       - {series: 'liftbridge_link_up{link="eu",stream="orders"}', values: 0+0x20}

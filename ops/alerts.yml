@@ -228,6 +228,14 @@ groups:
           description: "`liftbridge_queue_blocked` or `liftbridge_queue_copies_stuck` is {{ $value }} for {{ $labels.queue }}."
           runbook_url: docs/alerts.md#liftbridgequeueblocked
 
+      - alert: LiftbridgeMqttMissesMessages
+        expr: sum by (job) (increase(liftbridge_mqtt_missed_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Messages were removed before an MQTT session had read them.
+          description: 'Sessions have missed {{ $value | printf "%.0f" }} offsets within 15 minutes.'
+          runbook_url: docs/alerts.md#liftbridgemqttmissesmessages
+
       - alert: LiftbridgeLinkDown
         expr: count by (job, link) (min by (job, link, stream) (liftbridge_link_up) == 0)
         for: 10m

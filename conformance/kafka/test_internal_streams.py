@@ -13,26 +13,27 @@ from brokers import Brokers
 from clients import commit, committed, config, values
 from confluent_kafka import Producer
 from raw_requests import Connection
-from server import DEADLINE, PLAIN_HTTP, wait_until
+from server import DEADLINE, PLAIN_HTTP, run, wait_until
 from stream_changes import by_commands, by_kafka, by_routes
 
-INTERNAL = ["__activity", "__audit", "__cursors", "__kafka_groups", "__queues", "__schemas", "__transactions"]
+OF_0_1_2 = ["__activity", "__audit", "__cursors", "__kafka_groups", "__queues", "__schemas", "__transactions"]
+INTERNAL = sorted([*OF_0_1_2, "__mqtt", "__mqtt_retained"])
 SETTINGS = {"activity.stream.enabled": "true", "audit.enabled": "on", "audit.stream": "true"}
 
 
 class Features:
     """Uses the feature of each internal stream. Each use first checks what all earlier ones have stored."""
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, streams=INTERNAL):
         self.cluster, self.server = cluster, cluster.a
-        self.uses = dict.fromkeys(INTERNAL, 0)
+        self.uses = dict.fromkeys(streams, 0)
         for stream in ["orders", "jobs"]:
             self.server.create(stream)
         self.server.admin("queues", "create", "mail", "--streams", "jobs")
         self.use_all()
 
     def use_all(self):
-        for stream in INTERNAL:
+        for stream in self.uses:
             self.use(stream)
 
     def use(self, stream):
@@ -80,6 +81,21 @@ class Features:
         worked = self.server.admin("queues", "work", "mail", "--exec", "cat", "--count", "1")
         assert re.findall(rb"job-\d+", worked) == [b"job-%d" % count]
 
+    def mosquitto(self, tool, *arguments):
+        host, port = self.server.settings["LIFTBRIDGE_MQTT_LISTEN"].split(":")
+        return run(f"mosquitto_{tool}", "-h", host, "-p", port, "-q", "1", *arguments)
+
+    def mqtt(self, count):
+        self.mosquitto("sub", "-i", f"device-{count}", "-c", "-t", "commands", "-E")
+        sessions = self.server.shown("mqtt", "sessions", "--find", "device-")["sessions"]
+        expected = {f"device-{it}": ["commands"] for it in range(count + 1)}
+        assert {it["client_id"]: it["filters"] for it in sessions} == expected
+
+    def mqtt_retained(self, count):
+        self.mosquitto("pub", "-r", "-t", f"states/{count}", "-m", str(count))
+        retained = self.mosquitto("sub", "-t", "states/#", "-C", str(count + 1))
+        assert sorted(map(int, retained.split())) == list(range(count + 1))
+
     def schemas(self, count):
         def register(number):
             schema = json.dumps({"type": "fixed", "name": "Bytes", "size": number + 1})
@@ -87,6 +103,13 @@ class Features:
             return httpx.post(url, json={"schema": schema}, **PLAIN_HTTP).raise_for_status().json()["id"]
 
         assert [register(number) for number in reversed(range(count + 1))] == list(range(count + 1, 0, -1))
+
+
+def start_with_mqtt(new_server):
+    servers = [new_server(SETTINGS) for _ in range(3)]
+    for server in servers:
+        server.configure({"mqtt.listen": server.reserve_address()})
+    return Brokers(servers)
 
 
 def replicas(server, stream):
@@ -115,7 +138,7 @@ def test_each_harmful_change_of_an_internal_stream_is_refused(new_server, start_
     other = start_server(archive | {"storage.tiered.remote.path": tmp_path})
     other.create("orders")
     other.admin("backup", "create", "monday")
-    cluster = Brokers([new_server(SETTINGS) for _ in range(3)])
+    cluster = start_with_mqtt(new_server)
     server = cluster.a
     server.admin("links", "add", "other", "--servers", other.grpc)
     features = Features(cluster)
@@ -136,7 +159,7 @@ def test_each_harmful_change_of_an_internal_stream_is_refused(new_server, start_
 
 
 def test_replicas_of_internal_streams_are_lowered_moved_and_raised_by_each_protocol(new_server):
-    cluster = Brokers([new_server(SETTINGS) for _ in range(3)])
+    cluster = start_with_mqtt(new_server)
     server, features = cluster.a, Features(cluster)
 
     def wait_for(is_wanted):
@@ -186,8 +209,8 @@ def test_an_upgrade_brings_back_what_release_0_1_2_has_turned_off(new_server):
     for server in servers:
         server.programs = Path(os.environ["LIFTBRIDGE_OLD_PROGRAMS"])
     cluster = Brokers(servers)
-    features = Features(cluster)
-    for stream in INTERNAL:
+    features = Features(cluster, OF_0_1_2)
+    for stream in OF_0_1_2:
         cluster.a.admin("streams", "alter", stream, "--replication-factor", "2")
     wait_until(lambda: cluster.a.shown("cluster", "status")["partitions_moving"] == 0, "moved replicas")
 

@@ -8,7 +8,7 @@ from reader import Reader
 from server import wait_until
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
-USUAL_PORTS = [9292, 9293, 9294, 9092, 4222]
+USUAL_PORTS = [9292, 9293, 9294, 9092, 4222, 1883]
 
 
 def is_free(port):

@@ -31,7 +31,7 @@ class Step:
         return True
 
 
-USUAL_SERVER = Step("terminal", "server", "liftbridged --kafka-listen on --embedded-nats")
+USUAL_SERVER = Step("terminal", "server", "liftbridged --kafka-listen on --embedded-nats --mqtt-listen on")
 
 
 def steps_of(page: str) -> list[Step]:

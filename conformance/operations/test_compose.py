@@ -56,6 +56,10 @@ class Clients:
         login = json.dumps({"verbose": False} | ({"user": "admin", "pass": self.password} if self.password else {}))
         self.namespace.run(sys.executable, "-c", NATS_PUBLISHER, self.host, "4222", login, subject, value)
 
+    def mqtt(self, topic, value):
+        login = ["-u", "admin", "-P", self.password] if self.password else []
+        self.namespace.run("mosquitto_pub", "-h", self.host, *login, "-q", "1", "-t", topic, "-m", value)
+
     def use_every_protocol(self, stream):
         """Each of three servers leads one of the partitions, so the clients must reach them all."""
         self.curl("/v1/streams", "--json", json.dumps({"name": stream, "partitions": 3}))
@@ -68,6 +72,8 @@ class Clients:
         assert sorted(self.admin("subscribe", stream, "--values", "--follow", "--limit=8").split()) == expected
         assert sorted(self.kcat("-C", "-e", "-q", "-t", stream).split()) == expected
         assert self.curl(f"/v1/streams/{stream}/messages").count('"value"') == len(expected)
+        self.mqtt("greetings", stream)
+        assert self.admin("subscribe", "mqtt", "--values").split()[-1] == stream
         assert "<html" in self.curl("/console/")
         assert json.loads(self.curl("/console/api/cluster"))["servers"]
 

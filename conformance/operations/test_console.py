@@ -425,6 +425,7 @@ def test_every_page_of_a_cluster_is_accessible_in_light_and_dark(page, new_clust
         "group?group=billing&protocol=liftbridge": "Reads next",
         "cluster": "feature level",
         "cluster?tab=moves": "No replica is being moved.",
+        "cluster?tab=mqtt": "No sessions.",
         "cluster?tab=log": "broker started",
         "access": "No rules.",
         "publish": "Ack policy",

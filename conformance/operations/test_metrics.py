@@ -153,8 +153,8 @@ def test_every_alert_has_its_value_and_its_section_in_the_manual():
 def test_the_page_of_a_cluster_is_valid_and_right_and_has_all_that_is_read_from_it(new_cluster, new_server, folder):
     cluster = start_with_group(new_cluster(PATIENT | {"groups.consumer.timeout": "1h"}))
     equipped = new_server()
-    nats, kafka, collector = (equipped.reserve_address() for _ in range(3))
-    equipped.configure({"nats.embedded": "true", "nats.listen": nats, "kafka.listen": kafka})
+    nats, kafka, mqtt, collector = (equipped.reserve_address() for _ in range(4))
+    equipped.configure({"nats.embedded": "true", "nats.listen": nats, "kafka.listen": kafka, "mqtt.listen": mqtt})
     equipped.configure({"tracing.endpoint": f"http://{collector}"})
     equipped.configure(folder.settings)
     start_with_certificates(equipped)

@@ -94,10 +94,14 @@ impl Member {
         verdicts: UnboundedSender<Settling>,
     ) {
         let mut join_at = Instant::now();
+        let place_count = places.available_permits();
         while left.run_until_cancelled(places.acquire()).await.is_some() {
             // A member that holds nothing goes on even if its user has no memory left.
             let has_room = held.lock().is_empty() || self.caller.claim_for_deliveries().try_resize(1);
-            let taken = if has_room { self.take(places.available_permits(), &mut join_at).await } else { None };
+            // Takes begin with one message and then double, so that idle members get their part of a burst.
+            tokio::task::yield_now().await;
+            let count = places.available_permits().min(place_count - places.available_permits() + 1);
+            let taken = if has_room { self.take(count, &mut join_at).await } else { None };
             let Some(taken) = taken else {
                 sleep(RETRY_PAUSE).await;
                 continue;

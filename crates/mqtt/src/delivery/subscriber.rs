@@ -152,10 +152,10 @@ impl Subscriber {
         positions
     }
 
-    /// Whether messages from before these offsets may come next. A partition that cannot be read does not count.
+    /// Whether messages from before these offsets may come next. A partition that keeps failing does not count.
     pub(crate) fn is_before(&self, ends: &Positions) -> bool {
         let is_before = |key, offset| ends.get(key).is_some_and(|end| offset < *end);
-        let is_moving = |key| self.followed.get(key).is_some_and(|followed| followed.pause.is_zero());
+        let is_moving = |key| self.followed.get(key).is_some_and(|followed| followed.pause < PAUSE_MAX);
         let contents = self.mailbox.contents.lock();
         let mut cursors = contents.cursors.iter();
         contents.messages.iter().any(|it| is_before(&it.place.partition, it.place.offset))

@@ -94,6 +94,8 @@ async fn carry(socket: WebSocket, pipe: DuplexStream, throttle: &ThrottleHandle)
             buffer.reserve(BUFFER_BYTES);
         }
         let _ = to_client.close().await;
+        // A listener that cannot write its answers would not read the last packets of a client that has left.
+        let _ = tokio::io::copy(&mut from_listener, &mut tokio::io::sink()).await;
     };
     tokio::join!(inward, outward);
 }

@@ -37,7 +37,9 @@ use subscribing::FilterPermit;
 const PACKETS_IN_A_ROW_TIME: Duration = Duration::from_millis(5);
 /// For how long a connection that has to end goes on with the packets that have arrived.
 const LAST_PACKETS_TIME: Duration = Duration::from_millis(500);
-/// For how long it then waits for commits. Both times leave room for its last save before the next connection goes on.
+/// After this silence, it has them all. The frames of a WebSocket reach it a moment after they arrive.
+const LAST_PACKETS_GAP: Duration = Duration::from_millis(10);
+/// For how long it then waits for commits. That leaves room for its last save before the next connection goes on.
 const LAST_COMMITS_TIME: Duration = Duration::from_millis(200);
 /// How long a client may take for the server's last packets.
 const FAREWELL_TIME: Duration = Duration::from_secs(1);
@@ -142,16 +144,27 @@ impl Connection {
                 due = self.saves.until_due() => due.map(|()| self.save_in_background())?,
                 () = sleep_until(deadline) => self.check_deadlines()?,
                 refusal = &mut must_end => {
-                    // A client may connect again right after its last acks and its DISCONNECT.
-                    while self.has_more_input()? {
-                        Box::pin(self.take_packets()).await?;
-                        Box::pin(self.until_published()).await?;
-                        // Otherwise a client that keeps sending would never run out of time.
-                        tokio::task::yield_now().await;
-                    }
+                    Box::pin(self.take_last_packets()).await?;
                     return Err(refusal.into());
                 }
             }
+        }
+    }
+
+    /// A client may connect again right after its last messages, its acks and its DISCONNECT.
+    async fn take_last_packets(&mut self) -> Result<(), End> {
+        loop {
+            if !self.publishes.has_room() {
+                self.until_published().await?;
+            }
+            if !self.takes_packets() {
+                return Ok(());
+            }
+            let Ok(read) = timeout(LAST_PACKETS_GAP, self.input.read()).await else { return Ok(()) };
+            read?;
+            self.take_packets().await?;
+            // Otherwise a client that keeps sending would never run out of time.
+            tokio::task::yield_now().await;
         }
     }
 

@@ -45,7 +45,7 @@ pub struct MqttListener {
     config: MqttConfig,
     tls: Option<CurrentTls>,
     socket: Option<TcpListener>,
-    address: SocketAddr,
+    address: Option<SocketAddr>,
     service: MqttService,
     stopping: CancellationToken,
 }
@@ -84,18 +84,17 @@ impl MqttListener {
         let failed = |error| BindError { address: config.address.clone(), error };
         let socket = TcpListener::bind((config.address.host.as_str(), config.address.port)).await.map_err(failed)?;
         let address = socket.local_addr().map_err(failed)?;
-        Ok(Self {
-            config,
-            tls,
-            socket: Some(socket),
-            address,
-            service: MqttService::default(),
-            stopping: CancellationToken::new(),
-        })
+        Ok(Self { tls, socket: Some(socket), address: Some(address), ..Self::without_socket(config) })
+    }
+
+    /// A listener whose clients all come through [`Self::service`].
+    pub fn without_socket(config: MqttConfig) -> Self {
+        let service = MqttService::default();
+        Self { config, tls: None, socket: None, address: None, service, stopping: CancellationToken::new() }
     }
 
     /// The address on which it listens.
-    pub fn address(&self) -> SocketAddr {
+    pub fn address(&self) -> Option<SocketAddr> {
         self.address
     }
 
@@ -106,7 +105,6 @@ impl MqttListener {
 
     /// Serves clients from now on.
     pub fn serve(&mut self, broker: &Broker, gate: Gate, connections_max: usize) {
-        let Some(socket) = self.socket.take() else { return };
         let streams = TopicStreams { default: self.config.default_stream.to_string() };
         let context = Arc::new(Context {
             config: self.config.clone(),
@@ -118,6 +116,7 @@ impl MqttListener {
             stopping: self.stopping.clone(),
         });
         self.service.context.get_or_init(|| Arc::clone(&context));
+        let Some(socket) = self.socket.take() else { return };
         let limiter = gate.connection_limiter(Protocol::Mqtt, connections_max);
         let acceptor = Arc::new(Acceptor { context, gate, limiter, tls: self.tls.clone(), service: self.service() });
         self.service.tasks.spawn(self.stopping.clone().run_until_cancelled_owned(async move {

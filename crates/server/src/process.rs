@@ -412,7 +412,7 @@ fn announce(how: &str, config: &Config, edges: &Edges, supervisor: &Supervisor) 
         peer: edges.peers.as_ref().map(|peers| peers.network.address()),
         nats: edges.nats.as_ref().map(|nats| nats.endpoint.address()),
         kafka: edges.kafka.iter().flat_map(KafkaListener::addresses).copied().collect(),
-        mqtt: edges.mqtt.as_ref().map(MqttListener::address),
+        mqtt: edges.mqtt.as_ref().and_then(MqttListener::address),
         schemas: edges.registry.as_ref().map(HttpListener::address),
     };
     if let Supervisor::Caller { listening, .. } = supervisor {

@@ -32,7 +32,7 @@ const STATE_MACHINES: &[&str] = &[
     "crates/links/",
 ];
 const ARCHIVE: &[&str] = &["crates/tiered-storage/", "crates/object-stores/"];
-const SIMULATOR: &[&str] = &["tests/simulation/", "tests/dice/"];
+const SIMULATOR: &[&str] = &["tests/simulation/", "tests/dice/", "tests/mqtt-client/"];
 const SLOW_TESTS: &[&str] = &["tests/src/", "tests/tests/system/", "crates/http/", "crates/listener/", "crates/nats/"];
 const CLUSTER_TEST: &[&str] = &["tests/src/cluster_test", "tests/src/bin/cluster_test.rs", "crates/client/"];
 const ALL_LISTENERS: &[&str] = &["crates/server/", "crates/gate/"];

@@ -455,6 +455,7 @@ pub(super) const LAYERS: &[Layer] = &[
         never: &["tokio", "prost", "axum", "raft"],
     },
     Layer { name: "liftbridge-dice", may_use: MayUse::Only(&[]), never: &[] },
+    Layer { name: "liftbridge-test-mqtt-client", may_use: MayUse::Only(&[]), never: &[] },
     Layer { name: "liftbridge-simulation", may_use: MayUse::Everything, never: &[] },
     Layer { name: "liftbridge-tests", may_use: MayUse::Everything, never: &[] },
     Layer {

@@ -37,6 +37,14 @@ const HTTP_CONNECTIONS_MAX: usize = 1024;
 /// The most connections of other servers. No cluster needs so many.
 const PEER_CONNECTIONS_MAX: usize = 1024;
 
+/// Which of the optional protocols the server speaks.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Protocols {
+    pub(crate) has_kafka: bool,
+    pub(crate) has_mqtt: bool,
+    pub(crate) has_nats_endpoint: bool,
+}
+
 /// The most connections that each listener accepts. Together they never use all file descriptors of the process, so
 /// that logs can always be opened, even if clients open as many connections as they can.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +69,7 @@ impl ConnectionShares {
     /// Divides `limit` file descriptors (`None` = no limit). `configured` is the number of API connections in the
     /// settings.
     pub(crate) fn new(configured: usize, has_http_api: bool, limit: Option<u64>) -> Self {
-        let limit = limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
+        let limit = descriptor_count(limit);
         let for_probes = (limit / 32).clamp(1, HTTP_CONNECTIONS_MAX);
         let http = if has_http_api { configured.min(limit / 8).max(1) } else { for_probes };
         let peers = (limit / 16).clamp(1, PEER_CONNECTIONS_MAX);
@@ -77,20 +85,25 @@ impl ConnectionShares {
         Self { api: configured.min(api), http, peers, nats: (limit / 4).max(1), kafka: 0, mqtt: 0, registry: 0 }
     }
 
-    /// Divides the descriptors of the API between it and the Kafka listener. With enough of them, neither gets fewer
-    /// connections.
-    pub(crate) fn with_kafka(self, limit: Option<u64>) -> Self {
-        let each =
-            limit.and_then(|limit| usize::try_from(limit / 4).ok()).map_or(self.api, |most| self.api.min(most.max(1)));
-        Self { api: each, kafka: each, ..self }
-    }
-
-    /// Divides the same descriptors once more, for the MQTT listener.
-    pub(crate) fn with_mqtt(self, limit: Option<u64>) -> Self {
-        let listener_count = if self.kafka > 0 { 3 } else { 2 };
-        let most = limit.and_then(|limit| usize::try_from(limit / 2 / listener_count).ok()).unwrap_or(usize::MAX);
-        let each = self.api.min(most.max(1));
-        Self { api: each, kafka: self.kafka.min(each), mqtt: each, ..self }
+    /// Divides the descriptors of the API evenly between it and the listeners for Kafka and MQTT. With enough of them,
+    /// none gets fewer connections. MQTT has a connection for each device, so it also gets the descriptors of the NATS
+    /// endpoint if that is off.
+    pub(crate) fn with_protocols(self, protocols: Protocols, configured: usize, limit: Option<u64>) -> Self {
+        let limit = descriptor_count(limit);
+        let listener_count = 1 + usize::from(protocols.has_kafka) + usize::from(protocols.has_mqtt);
+        let each = configured.min((limit / 2 / listener_count).max(1));
+        let unused = if protocols.has_nats_endpoint { 0 } else { self.nats };
+        let kafka = if protocols.has_kafka { each } else { 0 };
+        let mqtt = if protocols.has_mqtt { configured.min(each + unused) } else { 0 };
+        if protocols.has_mqtt && mqtt < configured {
+            warn!(
+                configured,
+                connections = mqtt,
+                open_files = limit,
+                "fewer MQTT connections than `limits.connections` are let in: raise the limit of open files (`ulimit -n`, `LimitNOFILE=`)"
+            );
+        }
+        Self { api: each, kafka, mqtt, ..self }
     }
 
     /// Divides the descriptors of HTTP between its listener and that of the schema registry, in the same way.
@@ -98,6 +111,10 @@ impl ConnectionShares {
         let most = limit.and_then(|limit| usize::try_from(limit / 16).ok()).map_or(usize::MAX, |most| most.max(1));
         Self { http: self.http.min(most), registry: self.api.min(most), ..self }
     }
+}
+
+fn descriptor_count(limit: Option<u64>) -> usize {
+    limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX)
 }
 
 #[cfg(test)]
@@ -129,12 +146,28 @@ mod tests {
         assert_eq!([0, 65_536, 1 << 20].map(with_http_api), [1, 8192, 10_000]);
     }
 
+    /// The connections of the API, of Kafka and of MQTT, if 10,000 are configured.
+    fn divided(protocols: Protocols, limit: Option<u64>) -> [usize; 3] {
+        let shares = ConnectionShares::new(10_000, false, limit).with_protocols(protocols, 10_000, limit);
+        [shares.api, shares.kafka, shares.mqtt]
+    }
+
     #[test]
     fn the_kafka_listener_shares_the_descriptors_of_the_api() {
-        let shares = |limit| {
-            let shares = ConnectionShares::new(10_000, false, limit).with_kafka(limit);
-            [shares.api, shares.kafka]
-        };
-        assert_eq!([Some(1024), Some(65_536), None].map(shares), [[256, 256], [10_000, 10_000], [10_000, 10_000]]);
+        assert_eq!(divided(Protocols::default(), Some(1024)), [512, 0, 0]);
+        let kafka = Protocols { has_kafka: true, ..Protocols::default() };
+        assert_eq!(divided(kafka, Some(1024)), [256, 256, 0]);
+        assert_eq!(divided(kafka, Some(65_536)), [10_000, 10_000, 0]);
+        assert_eq!(divided(kafka, None), [10_000, 10_000, 0]);
+    }
+
+    #[test]
+    fn mqtt_also_gets_the_descriptors_of_a_nats_endpoint_that_is_off() {
+        let mqtt = Protocols { has_mqtt: true, ..Protocols::default() };
+        assert_eq!(divided(mqtt, Some(20_000)), [5000, 0, 10_000]);
+        assert_eq!(divided(Protocols { has_nats_endpoint: true, ..mqtt }, Some(20_000)), [5000, 0, 5000]);
+        assert_eq!(divided(Protocols { has_kafka: true, ..mqtt }, Some(20_000)), [3333, 3333, 8333]);
+        assert_eq!(divided(mqtt, Some(30_000)), [7500, 0, 10_000]);
+        assert_eq!(divided(mqtt, None), [10_000, 0, 10_000]);
     }
 }

@@ -41,7 +41,7 @@ use tracing::{info, warn};
 
 use crate::arguments::Arguments;
 use crate::config::{Activity, Config, Listed};
-use crate::descriptors::{self, ConnectionShares};
+use crate::descriptors::{self, ConnectionShares, Protocols};
 use crate::diagnostics::Process;
 use crate::in_process::Addresses;
 use crate::logging::Log;
@@ -97,8 +97,12 @@ pub(crate) fn run(
     let runtime = runtime().map_err(StartError::Runtime)?;
     let shares =
         ConnectionShares::new(config.connections_max, config.http_api.is_some() || config.console.is_some(), limit);
-    let shares = if config.kafka.is_some() { shares.with_kafka(limit) } else { shares };
-    let shares = if config.mqtt.is_some() { shares.with_mqtt(limit) } else { shares };
+    let protocols = Protocols {
+        has_kafka: config.kafka.is_some(),
+        has_mqtt: config.mqtt.is_some(),
+        has_nats_endpoint: config.embedded_nats.is_some(),
+    };
+    let shares = shares.with_protocols(protocols, config.connections_max, limit);
     let shares = if config.schemas.listen.is_some() { shares.with_registry(limit) } else { shares };
     let prepared =
         Prepared { config, process, arguments, keys, shares, log_files_max: descriptors::share_of_logs(limit) };

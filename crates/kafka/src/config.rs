@@ -1,12 +1,7 @@
 //! What the operator chooses for the listener.
 
-use std::sync::Arc;
-
 use liftbridge_groups::kafka::GroupRules;
 use liftbridge_types::HostPort;
-
-/// Returns the TLS configuration for a new connection. Certificates can change while the server runs.
-pub type CurrentTls = Arc<dyn Fn() -> Arc<rustls::ServerConfig> + Send + Sync>;
 
 /// The settings of the listener.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -50,6 +50,7 @@ mod topic_configs;
 mod topic_ids;
 mod topics;
 
-pub use config::{CurrentTls, KafkaConfig, ListenerAddresses, TopicDefaults};
+pub use config::{KafkaConfig, ListenerAddresses, TopicDefaults};
 pub use liftbridge_groups::kafka::GroupRules;
+pub use liftbridge_listener_core::CurrentTls;
 pub use listener::{BindError, KafkaListener};

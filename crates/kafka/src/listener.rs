@@ -7,18 +7,18 @@ use std::time::Duration;
 
 use liftbridge_broker::{AdvertiseError, Broker};
 use liftbridge_gate::{ConnectionInfo, Gate, Protocol, Transport};
+use liftbridge_listener_core::{CurrentTls, accept_tls, client_certificate};
 use liftbridge_pool::{ConnectionLimiter, ConnectionPermit};
 use liftbridge_types::HostPort;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::warn;
 
-use crate::config::{CurrentTls, KafkaConfig};
+use crate::config::KafkaConfig;
 use crate::connection::serve;
 use crate::context::Context;
 use crate::metrics::Metrics;
@@ -29,7 +29,6 @@ use crate::topic_ids::TopicIds;
 const ADVERTISE_RETRY: Duration = Duration::from_millis(200);
 /// How long the start of the server waits until the cluster knows the listeners.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
-const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// An address cannot be listened on.
 #[derive(Debug, Error)]
@@ -191,14 +190,9 @@ impl Acceptor {
         let Some(tls) = &self.tls else { return serve(stream.split(), session(Transport::Plain(peer))).await };
         // Boxed, so that connections without TLS do not pay for its state.
         Box::pin(async {
-            match timeout(HANDSHAKE_TIME_MAX, TlsAcceptor::from(tls()).accept(stream))
-                .await
-                .map_err(io::Error::from)
-                .flatten()
-            {
+            match accept_tls(tls, stream).await {
                 Ok(stream) => {
-                    let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-                    let session = session(Transport::Tls(peer, leaf.map(AsRef::as_ref)));
+                    let session = session(Transport::Tls(peer, client_certificate(&stream)));
                     serve(tokio::io::split(stream), session).await;
                 }
                 Err(error) => {

@@ -1,12 +1,8 @@
 //! The settings of the listener.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_types::{HostPort, StreamName};
-
-/// Gives the certificates for the next connection.
-pub type CurrentTls = Arc<dyn Fn() -> Arc<rustls::ServerConfig> + Send + Sync>;
 
 /// The settings of the listener.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -32,5 +32,6 @@ pub mod packet;
 mod refusal;
 mod share;
 
-pub use config::{CurrentTls, IfRefused, MqttConfig};
+pub use config::{IfRefused, MqttConfig};
+pub use liftbridge_listener_core::CurrentTls;
 pub use listener::{BindError, MqttListener, MqttService};

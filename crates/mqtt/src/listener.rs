@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use liftbridge_broker::Broker;
 use liftbridge_gate::{ConnectionInfo, Gate, GateSession, Protocol, Transport};
+use liftbridge_listener_core::{CurrentTls, accept_tls, client_certificate};
 use liftbridge_mqtt_state::TopicStreams;
 use liftbridge_pool::{ConnectionLimiter, ConnectionPermit, Pool, Purpose};
 use liftbridge_types::HostPort;
@@ -15,18 +16,16 @@ use thiserror::Error;
 use tokio::io::DuplexStream;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
-use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::config::{CurrentTls, MqttConfig};
+use crate::config::MqttConfig;
 use crate::connection::serve;
 use crate::context::Context;
 use crate::delivery::Router;
 use crate::metrics::Metrics;
 use crate::refusal::Reason;
 
-const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 const FILTERS: Purpose = Purpose {
     label: "mqtt_filters",
     refusal: "too many topic filters: unsubscribe, or raise `limits.subscriptions` of the server",
@@ -166,12 +165,9 @@ impl Acceptor {
             self.gate.visit_at(Some(place), ConnectionInfo { protocol: Protocol::Mqtt, transport })
         };
         let Some(tls) = &self.tls else { return serve(context, stream, visit(Transport::Plain(peer))).await };
-        // Boxed, so that connections without TLS do not pay for its state.
-        let handshake = Box::pin(async { TlsAcceptor::from(tls()).accept(stream).await.map(Box::new) });
-        match timeout(HANDSHAKE_TIME_MAX, handshake).await.map_err(io::Error::from).flatten() {
+        match accept_tls(tls, stream).await {
             Ok(stream) => {
-                let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-                let gate_session = visit(Transport::Tls(peer, leaf.map(AsRef::as_ref)));
+                let gate_session = visit(Transport::Tls(peer, client_certificate(&stream)));
                 serve(context, stream, gate_session).await;
             }
             Err(error) => {

@@ -1,10 +1,7 @@
 //! The metrics of the listener, and its log lines about clients.
 
-use std::time::Duration;
-
+use liftbridge_listener_core::LogThrottle;
 use metrics::{Counter, Gauge, counter, describe_counter, describe_gauge, gauge};
-use parking_lot::Mutex;
-use tokio::time::Instant;
 use tracing::warn;
 
 use crate::refusal::{Reason, Refusal};
@@ -19,7 +16,7 @@ const MISSED: &str = "liftbridge_mqtt_missed_total";
 pub(crate) const CATCH_UP_RECORDS: &str = "liftbridge_mqtt_catch_up_records_total";
 
 /// A client that is refused connects again at once, so not every time is logged.
-const LOG_PAUSE: Duration = Duration::from_secs(1);
+const LOG_PAUSE_SECONDS: u64 = 1;
 
 /// Why a subscriber does not get a message that matches its filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +32,7 @@ pub(crate) struct Metrics {
     pub(crate) received: Counter,
     pub(crate) delivered: Counter,
     pub(crate) missed: Counter,
-    logged_at: Mutex<Option<Instant>>,
+    log_throttle: LogThrottle<LOG_PAUSE_SECONDS>,
 }
 
 impl Metrics {
@@ -54,21 +51,21 @@ impl Metrics {
             received: counter!(RECEIVED),
             delivered: counter!(DELIVERED),
             missed: counter!(MISSED),
-            logged_at: Mutex::default(),
+            log_throttle: LogThrottle::default(),
         }
     }
 
     pub(crate) fn on_closed(&self, client: &str, refusal: &Refusal) {
         counter!(CLOSED, "reason" => refusal.reason.label()).increment(1);
         let is_usual = matches!(refusal.reason, Reason::ShuttingDown | Reason::KeepAlive | Reason::Kicked);
-        if !is_usual && self.is_log_due() {
+        if !is_usual && self.log_throttle.is_due() {
             warn!(client, reason = refusal.text, "an MQTT connection is closed");
         }
     }
 
     pub(crate) fn on_refused(&self, client: &str, refusal: &Refusal) {
         counter!(REFUSED, "reason" => refusal.reason.label()).increment(1);
-        if self.is_log_due() {
+        if self.log_throttle.is_due() {
             warn!(client, reason = refusal.text, "an MQTT message is refused");
         }
     }
@@ -80,14 +77,5 @@ impl Metrics {
             Skipped::Denied => "denied",
         };
         counter!(SKIPPED, "reason" => reason).increment(1);
-    }
-
-    fn is_log_due(&self) -> bool {
-        let mut logged_at = self.logged_at.lock();
-        let is_due = logged_at.is_none_or(|at| at.elapsed() >= LOG_PAUSE);
-        if is_due {
-            *logged_at = Some(Instant::now());
-        }
-        is_due
     }
 }

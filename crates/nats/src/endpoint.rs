@@ -52,8 +52,8 @@ pub use connect_urls::AdvertisedAddress;
 pub use listener::SinkFactory;
 pub use permissions::{Permissions, SubjectRules};
 
+use crate::LogThrottle;
 use crate::Network;
-use crate::log_throttle::LogThrottle;
 use connect_urls::ConnectUrls;
 use connection::ConnectionRules;
 use dispatcher::Dispatch;

@@ -45,7 +45,6 @@ pub mod envelope;
 mod external_subscribers;
 mod headers;
 mod input;
-mod log_throttle;
 mod message_sink;
 mod network;
 mod own_messages;
@@ -73,3 +72,6 @@ pub use network::Network;
 pub use sender::Sender;
 pub use subject_sink::SubjectSink;
 pub use tunnels::Tunnels;
+
+/// Logs an event that may happen thousands of times a second at most every ten seconds.
+type LogThrottle = liftbridge_listener_core::LogThrottle<10>;

@@ -2,15 +2,14 @@
 //! codes of refusals.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::peer_greeting_server::PeerGreeting;
 use tonic::{Request, Response, Status};
 use tracing::warn;
 
+use crate::LogThrottle;
 use crate::local::LocalPeer;
-use crate::log_throttle::LogThrottle;
 use crate::secret::Nonce;
 use crate::session::{GreetingError, Session, Trust};
 use crate::strangers::Strangers;
@@ -56,7 +55,7 @@ impl GreetingService {
             error,
             GreetingError::SameId { .. } | GreetingError::OtherNamespace { .. } | GreetingError::OtherCluster { .. }
         );
-        if is_misled && self.misled.is_due(Instant::now()) {
+        if is_misled && self.misled.is_due() {
             warn!(?caller, reason = ?error.to_string(), "refused a server that does not belong to this cluster");
         }
     }

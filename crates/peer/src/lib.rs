@@ -27,7 +27,6 @@ mod link;
 mod link_body;
 mod links;
 mod local;
-mod log_throttle;
 mod metrics;
 mod network;
 mod outbox;
@@ -69,6 +68,9 @@ const BOUNDS: Http2Bounds = Http2Bounds {
 
 /// The largest message: the largest batch that a log accepts, 128 MiB, and room for its envelope.
 const MESSAGE_BYTES_MAX: usize = 129 * 1024 * 1024;
+
+/// Allows one warning a minute, because a remote client can cause them as often as it wants.
+type LogThrottle = liftbridge_listener_core::LogThrottle<60>;
 
 #[cfg(test)]
 mod testing;

@@ -1,12 +1,11 @@
 //! Reports servers that failed to authenticate.
 
 use std::fmt::Display;
-use std::time::Instant;
 
 use metrics::counter;
 use tracing::warn;
 
-use crate::log_throttle::LogThrottle;
+use crate::LogThrottle;
 use crate::metrics::PEER_GREETINGS_REFUSED;
 
 /// Counts all failures and logs at most one warning a minute. Such servers retry forever, and any client can cause
@@ -19,7 +18,7 @@ impl Strangers {
     /// the reason.
     pub(crate) fn note(&self, reason: &dyn Display) {
         counter!(PEER_GREETINGS_REFUSED).increment(1);
-        if self.0.is_due(Instant::now()) {
+        if self.0.is_due() {
             warn!(reason = ?reason.to_string(), "another server was not believed");
         }
     }

@@ -234,9 +234,11 @@ pub(super) const LAYERS: &[Layer] = &[
         ]),
         never: &["tonic", "prost", "axum", "hyper", "raft"],
     },
+    Layer { name: "liftbridge-listener-core", may_use: MayUse::Only(&[]), never: &["tonic", "prost", "axum", "hyper"] },
     Layer {
         name: "liftbridge-nats",
         may_use: MayUse::Only(&[
+            "liftbridge-listener-core",
             "liftbridge-subject-tree",
             "liftbridge-pool",
             "liftbridge-gate",
@@ -251,6 +253,7 @@ pub(super) const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-kafka",
         may_use: MayUse::Only(&[
+            "liftbridge-listener-core",
             "liftbridge-queues",
             "liftbridge-transactions",
             "liftbridge-groups",
@@ -267,6 +270,7 @@ pub(super) const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-mqtt",
         may_use: MayUse::Only(&[
+            "liftbridge-listener-core",
             "liftbridge-types",
             "liftbridge-auth",
             "liftbridge-pool",
@@ -309,6 +313,7 @@ pub(super) const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-peer",
         may_use: MayUse::Only(&[
+            "liftbridge-listener-core",
             "liftbridge-mqtt-state",
             "liftbridge-queues",
             "liftbridge-transactions",

@@ -15,12 +15,12 @@ use tracing::warn;
 
 use super::metrics::{describe, messages_in};
 use super::server_line::MessageLine;
+use crate::LogThrottle;
 use crate::acks::Acks;
 use crate::arrival::{self, Arrival};
 use crate::atomic_batches::AtomicBatches;
 use crate::dropped::{Dropped, dropped};
 use crate::headers;
-use crate::log_throttle::LogThrottle;
 use crate::message_sink::Published;
 use crate::network::Network;
 use crate::own_messages::{self, OwnMessages};

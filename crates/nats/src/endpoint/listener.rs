@@ -17,6 +17,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 
+use crate::LogThrottle;
 use crate::MessageSink;
 use crate::endpoint::config::{EndpointLimits, EndpointTls, HandshakeFirst};
 use crate::endpoint::connection::{ConnectionRules, End, serve};
@@ -27,7 +28,6 @@ use crate::endpoint::refusal::Refusal;
 use crate::endpoint::session::{Session, SessionConfig};
 use crate::endpoint::subscription::Client;
 use crate::endpoint::terms::{CurrentTerms, KnownTerms};
-use crate::log_throttle::LogThrottle;
 
 /// Makes the sink for one client.
 pub type SinkFactory = Arc<dyn Fn() -> Box<dyn MessageSink> + Send + Sync>;

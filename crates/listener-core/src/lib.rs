@@ -1,0 +1,8 @@
+//! What listeners share without HTTP. Those for Kafka, MQTT and NATS must not depend on the HTTP libraries, so they
+//! cannot use `liftbridge-listener`.
+
+mod log_throttle;
+mod tls;
+
+pub use log_throttle::LogThrottle;
+pub use tls::{CurrentTls, accept_tls, client_certificate};

@@ -75,8 +75,8 @@ impl PublishCalls<'_> {
             return false;
         }
         let subject = target.partition.subject();
-        let reached =
-            self.node.replicas.subjects.route_beside(subject, served(target), |other| other.takes_from_subject());
+        let takes_copy = |other: &Arc<LocalPartition>| is_of_other_stream(other, target) && other.takes_from_subject();
+        let reached = self.node.replicas.subjects.route_beside(subject, served(target), takes_copy);
         let copy = |(message, index): (&Message, u32)| copy_of(message, target, request.stamp.map(|it| it.plus(index)));
         let message = SubjectMessage {
             subject: subject.as_str(),
@@ -105,7 +105,10 @@ impl Node {
         let subject = target.partition.subject();
         OtherReceivers {
             external: external.is_listening(subject),
-            streams: self.replicas.subjects.has_others(subject, served(target)),
+            streams: self
+                .replicas
+                .subjects
+                .has_others(subject, served(target), |other| is_of_other_stream(other, target)),
         }
     }
 
@@ -130,6 +133,12 @@ fn copy_of(message: &Message, target: &Target, stamp: Option<Stamp>) -> Message 
         copy.headers.push(Header { name: MESSAGE_ID_HEADER.into(), value: id.into() });
     }
     copy
+}
+
+/// A stream gets no copy of its own message, though the subject of its partition 0 can match those of its other
+/// partitions: `cmd.>` matches `cmd.>.3`.
+fn is_of_other_stream(partition: &LocalPartition, target: &Target) -> bool {
+    partition.route().stream != target.partition.route().stream
 }
 
 fn served(target: &Target) -> Served<'_, Arc<LocalPartition>> {

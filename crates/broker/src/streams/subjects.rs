@@ -132,11 +132,12 @@ impl<P: Clone + PartialEq> Subjects<P> {
         self.routes.read().route(published, Some(served), able)
     }
 
-    /// Whether a message on `published` reaches a subscriber besides the one that already has it.
-    pub(crate) fn has_others(&self, published: &Subject, served: Served<'_, P>) -> bool {
+    /// Whether a message on `published` reaches a subscriber besides the one that already has it. Outside of
+    /// load-balance groups, only `eligible` subscribers count.
+    pub(crate) fn has_others(&self, published: &Subject, served: Served<'_, P>, eligible: impl Fn(&P) -> bool) -> bool {
         let routes = self.routes.read();
         routes.listening(published).iter().any(|subscribers| {
-            subscribers.each.iter().any(|subscriber| subscriber != served.subscriber)
+            subscribers.each.iter().any(|subscriber| subscriber != served.subscriber && eligible(subscriber))
                 || subscribers.groups.iter().any(|group| Some(&*group.name) != served.group)
         })
     }

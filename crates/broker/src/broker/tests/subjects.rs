@@ -233,6 +233,26 @@ async fn with_external_subscribers_a_message_for_one_partition_is_heard_by_all_o
     stop(broker).await;
 }
 
+#[tokio::test]
+async fn a_message_for_one_partition_is_not_copied_to_another_partition_of_its_stream() {
+    let broker = start(&MemoryVolume::new()).await;
+    broker.publishing().attach(Arc::new(Heard::default()));
+    create(&broker, CreateStream { subject: Subject::new("cmd.>").unwrap(), partitions: 4, ..stream("cmd") }).await;
+    publish_ok(&broker, "cmd", 3, "alone").await;
+    create_on(&broker, "other", "cmd.>", None).await;
+    publish_ok(&broker, "cmd", 3, "together").await;
+    // Publishers do not wait for copies, but a copy is stored before a later message of the same partition.
+    publish_ok(&broker, "cmd", 0, "last").await;
+    assert_eq!(values(&broker, "cmd", 0).await, ["last"]);
+    assert_eq!(values(&broker, "cmd", 3).await, ["alone", "together"]);
+    let mut looks = tokio::time::interval(Duration::from_millis(2));
+    while values(&broker, "other", 0).await.len() < 2 {
+        looks.tick().await;
+    }
+    assert_eq!(values(&broker, "other", 0).await, ["together", "last"]);
+    stop(broker).await;
+}
+
 /// Waits for the next three messages that the subscribers get, and returns them in alphabetical order.
 async fn told(heard: &Heard) -> Vec<String> {
     let mut told = heard.take();

@@ -98,14 +98,16 @@ fn a_subscriber_that_has_a_message_does_not_get_it_again_and_neither_does_its_gr
         let mut reached = subjects.route_beside(&subject("w.a"), served, |_| true);
         reached.sort();
         assert_eq!(reached, expected, "beside {subscriber}");
-        assert!(subjects.has_others(&subject("w.a"), served));
+        assert!(subjects.has_others(&subject("w.a"), served, |_| true));
     };
     check("a", Some("g"), &["c", "d", "e"]);
     check("b", Some("g"), &["c", "d", "e"]);
     check("c", None, &["a", "d", "e"]);
     let alone = table(&["a w.a g", "b w.a g", "c w.b"]);
-    assert!(!alone.has_others(&subject("w.a"), Served { subscriber: &"a".to_owned(), group: Some("g") }));
-    assert!(!alone.has_others(&subject("w.b"), Served { subscriber: &"c".to_owned(), group: None }));
+    assert!(!alone.has_others(&subject("w.a"), Served { subscriber: &"a".to_owned(), group: Some("g") }, |_| true));
+    assert!(!alone.has_others(&subject("w.b"), Served { subscriber: &"c".to_owned(), group: None }, |_| true));
+    let served = Served { subscriber: &"a".to_owned(), group: None };
+    assert!(!table(&["a w.a", "b w.>"]).has_others(&subject("w.a"), served, |other| other != "b"));
 }
 
 #[test]

@@ -2,13 +2,13 @@
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, ChildStderr, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use liftbridge_tests::server::{Options, command_of, ready_part};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 
 use crate::{Failure, directory};
 
@@ -19,6 +19,8 @@ pub(crate) struct ServerProcess {
     peer_address: Option<SocketAddr>,
     nats_address: Option<SocketAddr>,
     http_address: Option<SocketAddr>,
+    kafka_address: Option<SocketAddr>,
+    mqtt_address: Option<SocketAddr>,
     ready_after: Duration,
     /// The server's standard error. It must stay open, because the server would end if it wrote to a closed pipe.
     _stderr: Option<BufReader<ChildStderr>>,
@@ -34,6 +36,20 @@ impl ServerProcess {
     pub(crate) fn with_nats(data: &Path) -> Result<Self, Failure> {
         let mut command = liftbridged(data)?;
         command.arg("--embedded-nats").env("LIFTBRIDGE_NATS_LISTEN", "127.0.0.1:0");
+        Self::start(command)
+    }
+
+    /// Starts it with a listener for this many MQTT clients.
+    pub(crate) fn with_mqtt(data: &Path, connections: u32) -> Result<Self, Failure> {
+        let mut command = liftbridged(data)?;
+        command.args(["--mqtt-listen", "127.0.0.1:0"]).env("LIFTBRIDGE_LIMITS_CONNECTIONS", connections.to_string());
+        Self::start(command)
+    }
+
+    /// Starts it with listeners for MQTT clients and Kafka clients.
+    pub(crate) fn with_mqtt_and_kafka(data: &Path) -> Result<Self, Failure> {
+        let mut command = liftbridged(data)?;
+        command.args(["--mqtt-listen", "127.0.0.1:0", "--kafka-listen", "127.0.0.1:0"]);
         Self::start(command)
     }
 
@@ -69,6 +85,32 @@ impl ServerProcess {
         Ok(Some(process))
     }
 
+    /// Starts Mosquitto with its defaults, which listen only on the loopback interface. `None` if it is not installed.
+    pub(crate) fn mosquitto() -> Result<Option<Self>, Failure> {
+        const START_TIME_MAX: Duration = Duration::from_secs(10);
+        // Mosquitto inherits the limit of open files. Liftbridge raises its own in the same way.
+        let limit = getrlimit(Resource::Nofile);
+        setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })?;
+        // Mosquitto cannot choose a free port.
+        let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+        let mut command = Command::new("mosquitto");
+        command.arg("-p").arg(address.port().to_string()).stdout(Stdio::null()).stderr(Stdio::null());
+        let mut process = match command.spawn() {
+            Ok(child) => Self::of(child),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(error.into()),
+        };
+        let begun = Instant::now();
+        while let Err(error) = TcpStream::connect(address) {
+            if process.child.try_wait()?.is_some() || begun.elapsed() > START_TIME_MAX {
+                return Err(format!("mosquitto does not listen on {address}: {error}").into());
+            }
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        process.mqtt_address = Some(address);
+        Ok(Some(process))
+    }
+
     fn of(child: Child) -> Self {
         let unknown = SocketAddr::from(([127, 0, 0, 1], 0));
         let ready_after = Duration::ZERO;
@@ -78,6 +120,8 @@ impl ServerProcess {
             peer_address: None,
             nats_address: None,
             http_address: None,
+            kafka_address: None,
+            mqtt_address: None,
             ready_after,
             _stderr: None,
         }
@@ -131,6 +175,8 @@ impl ServerProcess {
         process.peer_address = address("peer=").transpose()?;
         process.nats_address = address("nats=").transpose()?;
         process.http_address = address("http=").transpose()?;
+        process.kafka_address = address("kafka=").transpose()?;
+        process.mqtt_address = address("mqtt=").transpose()?;
         process.ready_after = begun.elapsed();
         Ok(process)
     }
@@ -160,6 +206,21 @@ impl ServerProcess {
     /// The address for NATS clients.
     pub(crate) fn nats_address(&self) -> Result<SocketAddr, Failure> {
         Ok(self.nats_address.ok_or("the server serves no NATS clients")?)
+    }
+
+    /// The address for Kafka clients.
+    pub(crate) fn kafka_address(&self) -> Result<SocketAddr, Failure> {
+        Ok(self.kafka_address.ok_or("the server serves no Kafka clients")?)
+    }
+
+    /// The address for MQTT clients.
+    pub(crate) fn mqtt_address(&self) -> Result<SocketAddr, Failure> {
+        Ok(self.mqtt_address.ok_or("the server serves no MQTT clients")?)
+    }
+
+    /// The process id.
+    pub(crate) fn id(&self) -> u32 {
+        self.child.id()
     }
 
     /// The time from the start of the process until it was ready.

@@ -28,6 +28,14 @@ pub struct Scale {
     pub grpc_messages: u64,
     /// Messages per NATS client in a round.
     pub nats_messages: u64,
+    /// MQTT clients that get the same messages, and persistent sessions that return together.
+    pub mqtt_subscribers: u32,
+    /// Messages for others that are published while those sessions are away.
+    pub mqtt_backlog: u64,
+    /// Number of idle MQTT connections.
+    pub mqtt_connections: u32,
+    /// Their keep-alive, and how long they are observed.
+    pub mqtt_keep_alive: Duration,
     /// Number of unused streams.
     pub idle_streams: u32,
     /// How many producers publish one message each to one partition.
@@ -55,6 +63,10 @@ impl Scale {
             publish_time: Duration::from_secs(2),
             grpc_messages: 200_000,
             nats_messages: 2_000_000,
+            mqtt_subscribers: 1_000,
+            mqtt_backlog: 1_000_000,
+            mqtt_connections: 10_000,
+            mqtt_keep_alive: Duration::from_secs(60),
             idle_streams: 10_000,
             producers: 1_000_000,
             delayed_messages: 1_000_000,
@@ -77,6 +89,10 @@ impl Scale {
             publish_time: Duration::from_millis(300),
             grpc_messages: 20_000,
             nats_messages: 100_000,
+            mqtt_subscribers: 50,
+            mqtt_backlog: 10_000,
+            mqtt_connections: 200,
+            mqtt_keep_alive: Duration::from_secs(5),
             idle_streams: 500,
             producers: 10_000,
             delayed_messages: 100_000,

@@ -12,6 +12,7 @@ pub(crate) enum Unit {
     Seconds,
     Kibibytes,
     Mebibytes,
+    Percent,
     Count,
 }
 
@@ -25,6 +26,7 @@ impl Unit {
             Self::Seconds => "s",
             Self::Kibibytes => "KiB",
             Self::Mebibytes => "MiB",
+            Self::Percent => "%",
             Self::Count => "",
         }
     }

@@ -8,8 +8,8 @@ use clap::{Parser, Subcommand, ValueEnum};
 use liftbridge_benches::{
     Failure, Scale, Table, VersusArguments, measure_builds, measure_cluster, measure_compaction, measure_cursors,
     measure_groups, measure_grpc, measure_idempotence, measure_idle, measure_links, measure_log, measure_misbehaving,
-    measure_moves, measure_nats, measure_planner, measure_publish, measure_queues, measure_recovery, measure_schemas,
-    measure_stored_forms, measure_subjects, measure_versus,
+    measure_moves, measure_mqtt, measure_nats, measure_planner, measure_publish, measure_queues, measure_recovery,
+    measure_schemas, measure_stored_forms, measure_subjects, measure_versus,
 };
 
 /// What can be measured.
@@ -39,6 +39,8 @@ enum Group {
     Grpc,
     /// NATS clients, beside nats-server.
     Nats,
+    /// MQTT clients, beside Mosquitto. Needs Go.
+    Mqtt,
     /// Streams without publishers and subscribers.
     Idle,
     /// Three servers beside one.
@@ -78,7 +80,7 @@ struct Arguments {
     #[arg(long, value_name = "PATH")]
     other_server: Option<PathBuf>,
     /// Measures only those rows of the group `builds` that have this text in their names. For the group `recovery`,
-    /// `quiet` leaves out the busy machine.
+    /// `quiet` leaves out the busy machine. The group `mqtt` has the cases `fan-in`, `fan-out`, `idle` and `return`.
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     only: String,
 }
@@ -137,6 +139,7 @@ fn run(arguments: &Arguments) -> Result<Table, Failure> {
                 Group::Groups => measure_groups(&scale)?,
                 Group::Grpc => measure_grpc(&scale)?,
                 Group::Nats => measure_nats(&scale)?,
+                Group::Mqtt => measure_mqtt(&scale, &arguments.only)?,
                 Group::Idle => measure_idle(&scale)?,
                 Group::Cluster => measure_cluster(&scale)?,
                 Group::Recovery => measure_recovery(&scale, &arguments.only)?,

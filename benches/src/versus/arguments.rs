@@ -8,8 +8,9 @@ use liftbridge_client::{AckPolicy, Client};
 use tokio::runtime::Handle;
 
 use crate::Failure;
+use crate::go_program::GoProgram;
 use crate::versus::contender::Contender;
-use crate::versus::franz::{Franz, Length, Program, SHAPES, Server, Shape};
+use crate::versus::franz::{Franz, Length, SHAPES, Server, Shape};
 use crate::versus::jetstream::JetStream;
 use crate::versus::kafka::{Kafka, KafkaAck};
 use crate::versus::liftbridge::{Liftbridge, Way};
@@ -138,7 +139,8 @@ impl VersusArguments {
     fn with_franz(&self, runtime: &Handle, load: &Load) -> Result<Lineup, Failure> {
         let mut lineup = Lineup { contenders: Vec::new(), pairs: Vec::new() };
         let (Some(api), Some(address)) = (&self.liftbridge, &self.liftbridge_kafka) else { return Ok(lineup) };
-        let (program, client) = (Rc::new(Program::build()?), runtime.block_on(Client::builder([api]).connect())?);
+        let (program, client) =
+            (Rc::new(GoProgram::build("franz")?), runtime.block_on(Client::builder([api]).connect())?);
         let lasting = SHAPES.into_iter().filter_map(Shape::lasting).filter(|_| self.lasting);
         for shape in SHAPES.into_iter().chain(lasting) {
             let mut add = |server, address: &String| {

@@ -7,10 +7,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use liftbridge_client::Client;
-use tempfile::TempDir;
 use tokio::runtime::Handle;
 
 use crate::Failure;
+use crate::go_program::{GoProgram, run_step};
 use crate::versus::contender::{AckWaits, Contender, Durability, Offer};
 use crate::versus::liftbridge::syncs_before_commit;
 use crate::versus::load::Load;
@@ -90,25 +90,9 @@ pub(super) enum Server {
     Least { syncs: bool },
 }
 
-/// The Go program. It is deleted with this value.
-pub(super) struct Program(TempDir);
-
-impl Program {
-    pub(super) fn build() -> Result<Self, Failure> {
-        let folder = TempDir::new()?;
-        let mut go = Command::new("go");
-        go.args(["build", "-o"])
-            .arg(folder.path().join("franz"))
-            .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/franz"));
-        let status =
-            go.status().map_err(|error| format!("cannot start `go`, which builds the Kafka client: {error}"))?;
-        if status.success() { Ok(Self(folder)) } else { Err(format!("`go build` ended with {status}").into()) }
-    }
-}
-
 /// One server under the load of one shape.
 pub(super) struct Franz {
-    pub(super) program: Rc<Program>,
+    pub(super) program: Rc<GoProgram>,
     pub(super) server: Server,
     pub(super) address: String,
     pub(super) shape: Shape,
@@ -132,17 +116,12 @@ impl Franz {
             self.replicas,
             self.shape.rate().unwrap_or_default()
         );
-        let client = self.program.0.path().join("franz");
+        let client = self.program.path();
         // `perf` may hide the client's exit code. So only steps that print a report run under it.
         let is_counted = !self.counted_processes.is_empty() && matches!(step, "publish" | "read");
         let mut command = if is_counted { counting(&self.counted_processes, client) } else { Command::new(client) };
-        command.args(["-address", &self.address, "-topic", &self.topic]).args(numbers.split(' ')).arg(step);
-        let output =
-            command.output().map_err(|error| format!("cannot start `{}`: {error}", command.get_program().display()))?;
-        if !output.status.success() {
-            return Err(format!("`{step}` failed: {}", String::from_utf8_lossy(&output.stderr).trim_end()).into());
-        }
-        Ok(output)
+        command.args(["-address", &self.address, "-topic", &self.topic]).args(numbers.split(' '));
+        run_step(command, step)
     }
 
     /// Runs a step that moves all messages. Returns how long that took.

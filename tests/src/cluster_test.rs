@@ -4,9 +4,10 @@
 //! The test checks these promises: no message acknowledged under `ALL` is lost or changed, all replicas have the
 //! same records, messages that a consumer has read stay, and a consumer group processes all messages. Messages
 //! with a stamp or a message id are stored once and in order, however often they are sent. A job with transactions
-//! (`copy_job`) copies each message once. These parts do not depend on each other: the faults (`fault`, `network`,
-//! `disk`), the publishers (`workload`), the readers (`readers`, `kafka_readers`, `group`, `read_back`), the archive
-//! (`tiering`) and the rules (`checker`).
+//! (`copy_job`) copies each message once. Each acknowledged MQTT message (`mqtt`) reaches each session.
+//!
+//! These parts do not depend on each other: the faults (`fault`, `network`, `disk`), the publishers (`workload`), the
+//! readers (`readers`, `kafka_readers`, `group`, `read_back`), the archive (`tiering`) and the rules (`checker`).
 
 mod checker;
 mod copy_job;
@@ -20,6 +21,7 @@ mod kafka;
 mod kafka_readers;
 mod ledger;
 mod message_id;
+mod mqtt;
 mod network;
 mod node;
 mod nodes;

@@ -8,6 +8,7 @@ pub mod cluster_test;
 pub mod damage;
 pub mod disks;
 pub mod misbehaving;
+mod mqtt;
 pub mod nats;
 pub mod server;
 pub mod weather;

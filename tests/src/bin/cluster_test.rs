@@ -19,7 +19,7 @@ async fn main() -> ExitCode {
         let names: Vec<&str> = Fault::ALL.into_iter().map(Fault::name).collect();
         eprintln!("usage: cluster_test [--seed N] [--seconds S] [--nodes 3|5] [--scenario NAME|all] [--data FILE]");
         eprintln!("                    [--storage local|tiered]");
-        eprintln!("scenarios: {}, transactions, weather", names.join(", "));
+        eprintln!("scenarios: {}, transactions, mqtt, weather", names.join(", "));
         return ExitCode::from(2);
     };
     for plan in plans {

@@ -4,6 +4,7 @@
 mod copy_job;
 mod group;
 mod kafka;
+mod mqtt;
 mod once;
 
 use std::collections::{BTreeMap, HashMap};
@@ -11,6 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 use super::copy_job::JobCounts;
 use super::ledger::Acked;
 use super::message_id::MessageId;
+use super::mqtt::MqttCounts;
 use super::raw_copy::RawCopy;
 use super::read_back::Record;
 use super::workload::may_be_stored_twice;
@@ -83,11 +85,13 @@ pub(super) struct Judgement {
     pub(super) taken_back: Findings,
     /// Partitions that were assigned to two members in the same epoch of the group.
     pub(super) contended: Findings,
-    /// Answers to Kafka's clients that make them skip records, store them twice, or give up.
+    /// Answers to Kafka's or MQTT's clients that make them skip records, store them twice, or give up.
     pub(super) misled: Findings,
     /// Inputs of the copy job that a reader does not get once and in order, and outputs against the outcome of their
     /// transaction.
     pub(super) miscopied: Findings,
+    /// Acknowledged MQTT messages that have not reached a session.
+    pub(super) undelivered: Findings,
     /// The number of acknowledged messages.
     pub(super) acked: u64,
     /// The number of stored messages, in the longest copy of each partition.
@@ -112,11 +116,12 @@ pub(super) struct Judgement {
     pub(super) processed: u64,
     pub(super) group_epochs: u64,
     pub(super) job: JobCounts,
+    pub(super) mqtt: MqttCounts,
 }
 
 impl Judgement {
     /// The rules, each with the cases in which it was broken.
-    pub(super) fn rules(&self) -> [(&'static str, &Findings); 15] {
+    pub(super) fn rules(&self) -> [(&'static str, &Findings); 16] {
         [
             ("lost", &self.lost),
             ("changed", &self.changed),
@@ -133,6 +138,7 @@ impl Judgement {
             ("contended", &self.contended),
             ("misled", &self.misled),
             ("miscopied", &self.miscopied),
+            ("undelivered", &self.undelivered),
         ]
     }
 

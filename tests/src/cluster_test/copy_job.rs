@@ -23,10 +23,9 @@ use super::checker::Copy;
 use super::message_id::MessageId;
 use super::nodes::Nodes;
 use super::plan::Storage;
-use super::read_back::{Record, read_back};
+use super::read_back::{Record, read_copies};
 use super::readers::Readers;
 use super::run::create_stream;
-use super::view::view;
 use super::workload::{Load, every, reason};
 use crate::api::wire;
 
@@ -112,9 +111,10 @@ impl CopyJob {
             self.client.transactional(name).open().await.map_err(|error| Failure::new(name, error))?;
         }
         let mut work = std::mem::take(&mut *self.work.lock());
+        let identify = |message: &wire::Message| MessageId::of(&message.key, &message.value);
         // The last markers may still be on their way to a replica or a reader.
         loop {
-            let read = read_copies(nodes).await.map(|copies| work.copies = copies);
+            let read = read_copies(nodes, OUTPUT, &identify).await.map(|copies| work.copies = copies);
             work.seen = self.readers.seen();
             let mut partitions = work.copies.iter().zip(&work.seen);
             let agree = partitions.all(|(copies, seen)| copies.iter().all(|copy| copy.records.len() == seen.len()));
@@ -167,17 +167,4 @@ async fn feed(client: Client, load: Load, partition: PartitionId, work: Arc<Mute
         }
         pause.tick().await;
     }
-}
-
-async fn read_copies(nodes: &Nodes) -> Result<Vec<Vec<Copy>>, Failure> {
-    let identify = |message: &wire::Message| MessageId::of(&message.key, &message.value);
-    let mut copies = vec![Vec::new(); PARTITIONS as usize];
-    for node in &nodes.all {
-        let view = view(node.addresses.api, OUTPUT).await.ok_or_else(|| Failure::new(&node.id, "no answer"))?;
-        for partition in (0..view.len()).filter(|&partition| view[partition].replicas.contains(&node.id)) {
-            let records = read_back(node.addresses.api, OUTPUT, partition, &identify).await?;
-            copies[partition].push(Copy { node: node.id.clone(), records });
-        }
-    }
-    Ok(copies)
 }

@@ -36,6 +36,11 @@ impl MessageId {
 
     /// The id of a message; `None` if no publisher wrote it like this.
     pub(super) fn of(key: &[u8], value: &[u8]) -> Option<Self> {
+        Self::of_value(value).filter(|id| id.key().as_bytes() == key)
+    }
+
+    /// The same for a message whose key follows another rule.
+    pub(super) fn of_value(value: &[u8]) -> Option<Self> {
         let name = value.split(|&byte| byte == b' ').next()?;
         let mut numbers = std::str::from_utf8(name).ok()?.split('/');
         let (publisher, sequence, attempt) = (numbers.next()?, numbers.next()?, numbers.next()?);
@@ -44,7 +49,7 @@ impl MessageId {
             sequence: sequence.parse().ok()?,
             attempt: attempt.parse().ok()?,
         };
-        (id.value() == value && id.key().as_bytes() == key).then_some(id)
+        (id.value() == value).then_some(id)
     }
 }
 

@@ -24,6 +24,7 @@ const LAST_LINES: usize = 12;
 pub(super) struct Addresses {
     pub(super) api: SocketAddr,
     pub(super) kafka: SocketAddr,
+    pub(super) mqtt: SocketAddr,
     /// For the other servers.
     pub(super) peer: SocketAddr,
 }

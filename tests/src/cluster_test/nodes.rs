@@ -20,7 +20,9 @@ use crate::server::Options;
 /// The ports of servers in a network made for the test.
 const API_PORT: u16 = 9292;
 const KAFKA_PORT: u16 = 9092;
+const MQTT_PORT: u16 = 1883;
 const PEER_PORT: u16 = 9294;
+const PORTS_PER_NODE: usize = 4;
 /// The range in which free ports are looked for on this machine. It is below the ports that the system gives to
 /// connections, so no connection takes the port of a server that is down.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
@@ -53,7 +55,7 @@ impl Nodes {
         let places = places(plan.nodes, means.network.as_ref())?;
         let seed = places[0].peer;
         let mut all = Vec::new();
-        for (number, addresses @ Addresses { api, kafka, peer }) in places.into_iter().enumerate() {
+        for (number, addresses @ Addresses { api, kafka, mqtt, peer }) in places.into_iter().enumerate() {
             let id = format!("node-{number}");
             let mut options = Options::default()
                 .with_config("logging.raft: true")
@@ -61,7 +63,8 @@ impl Nodes {
                 .with_config("groups.consumer.timeout: 3s")
                 .with_config("groups.coordinator.timeout: 3s")
                 .with_config(format!("clustering.secret: {SECRET}"))
-                .with_config(format!("kafka.listen: {kafka}"));
+                .with_config(format!("kafka.listen: {kafka}"))
+                .with_config(format!("mqtt.listen: {mqtt}"));
             if plan.storage == Storage::Tiered {
                 options = tiering::with_archive(options, folder)?;
             }
@@ -102,6 +105,11 @@ impl Nodes {
     /// The addresses for Kafka's clients.
     pub(super) fn kafka_addresses(&self) -> Vec<SocketAddr> {
         self.all.iter().map(|node| node.addresses.kafka).collect()
+    }
+
+    /// The addresses for MQTT's clients.
+    pub(super) fn mqtt_addresses(&self) -> Vec<SocketAddr> {
+        self.all.iter().map(|node| node.addresses.mqtt).collect()
     }
 
     /// The number of the server with this id.
@@ -170,7 +178,7 @@ fn places(count: usize, network: Option<&Network>) -> Result<Vec<Addresses>, Fai
     if let Some(network) = network {
         let place = |number| {
             let at = |port| SocketAddr::from((network.address(number), port));
-            Addresses { api: at(API_PORT), kafka: at(KAFKA_PORT), peer: at(PEER_PORT) }
+            Addresses { api: at(API_PORT), kafka: at(KAFKA_PORT), mqtt: at(MQTT_PORT), peer: at(PEER_PORT) }
         };
         return Ok((0..count).map(place).collect());
     }
@@ -179,9 +187,12 @@ fn places(count: usize, network: Option<&Network>) -> Result<Vec<Addresses>, Fai
     let candidates = PORTS.cycle().skip(skipped).take(PORTS.len());
     let addresses = candidates.map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
     let free: Vec<SocketAddr> =
-        addresses.filter(|address| TcpListener::bind(address).is_ok()).take(3 * count).collect();
-    if free.len() < 3 * count {
+        addresses.filter(|address| TcpListener::bind(address).is_ok()).take(PORTS_PER_NODE * count).collect();
+    if free.len() < PORTS_PER_NODE * count {
         return Err(Failure(format!("no free ports among {PORTS:?}")));
     }
-    Ok(free.chunks_exact(3).map(|free| Addresses { api: free[0], kafka: free[1], peer: free[2] }).collect())
+    Ok(free
+        .chunks_exact(PORTS_PER_NODE)
+        .map(|free| Addresses { api: free[0], kafka: free[1], mqtt: free[2], peer: free[3] })
+        .collect())
 }

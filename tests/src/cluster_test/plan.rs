@@ -15,6 +15,8 @@ pub enum Scenario {
     All,
     /// The same faults, with little load beside the copy job. This is for long runs.
     Transactions,
+    /// The same faults, with little load beside the MQTT clients. This is for long runs, too.
+    Mqtt,
     /// One fault, again and again.
     Only(Fault),
     /// Leaders are killed in turn while weather readings are published. Each reading is repeated until it is
@@ -28,6 +30,7 @@ impl Scenario {
         match name {
             "all" => Some(Self::All),
             "transactions" => Some(Self::Transactions),
+            "mqtt" => Some(Self::Mqtt),
             WEATHER => Some(Self::Weather),
             name => Fault::ALL.into_iter().find(|fault| fault.name() == name).map(Self::Only),
         }
@@ -38,6 +41,7 @@ impl Scenario {
         match self {
             Self::All => "all",
             Self::Transactions => "transactions",
+            Self::Mqtt => "mqtt",
             Self::Only(fault) => fault.name(),
             Self::Weather => WEATHER,
         }
@@ -48,10 +52,18 @@ impl Scenario {
         matches!(self, Self::All | Self::Only(_))
     }
 
+    pub(super) fn has_copy_job(self) -> bool {
+        self.has_all_clients() || self == Self::Transactions
+    }
+
+    pub(super) fn has_mqtt_clients(self) -> bool {
+        self.has_all_clients() || self == Self::Mqtt
+    }
+
     /// The faults of the scenario.
     pub(super) fn faults(self) -> Vec<Fault> {
         match self {
-            Self::All | Self::Transactions => Fault::ALL.to_vec(),
+            Self::All | Self::Transactions | Self::Mqtt => Fault::ALL.to_vec(),
             Self::Only(fault) => vec![fault],
             Self::Weather => vec![Fault::KillLeader],
         }
@@ -108,7 +120,7 @@ impl Plan {
             format!("cargo xtask cluster-test --nodes {nodes} --storage {} --scenario {name}", storage.name());
         match scenario {
             Scenario::Weather => format!("{command}{data}"),
-            Scenario::All | Scenario::Transactions | Scenario::Only(_) => {
+            Scenario::All | Scenario::Transactions | Scenario::Mqtt | Scenario::Only(_) => {
                 format!("{command} --seed {seed} --seconds {seconds}")
             }
         }
@@ -124,7 +136,7 @@ mod tests {
         for fault in Fault::ALL {
             assert_eq!(Scenario::of(fault.name()), Some(Scenario::Only(fault)));
         }
-        for name in ["all", "transactions", "weather"] {
+        for name in ["all", "transactions", "mqtt", "weather"] {
             assert_eq!(Scenario::of(name).map(Scenario::name), Some(name));
         }
         assert_eq!(Scenario::of("none"), None);

@@ -12,8 +12,10 @@ use liftbridge_commitlog::kafka::KafkaRecord;
 use tonic::{Code, Status};
 
 use super::Failure;
+use super::checker::Copy;
 use super::message_id::MessageId;
-use super::view::client;
+use super::nodes::Nodes;
+use super::view::{client, view};
 use crate::api::{subscribe, wire};
 
 /// How long a server may take from one message to the next.
@@ -113,6 +115,24 @@ impl Record {
 
 /// Finds the id of a message from its contents.
 pub(super) type Identify<'a> = dyn Fn(&wire::Message) -> Option<MessageId> + Sync + 'a;
+
+/// Reads all replicas of a stream, by partition.
+pub(super) async fn read_copies(
+    nodes: &Nodes,
+    stream: &str,
+    identify: &Identify<'_>,
+) -> Result<Vec<Vec<Copy>>, Failure> {
+    let mut copies = Vec::new();
+    for node in &nodes.all {
+        let view = view(node.addresses.api, stream).await.ok_or_else(|| Failure::new(&node.id, "no answer"))?;
+        copies.resize(view.len().max(copies.len()), Vec::new());
+        for partition in (0..view.len()).filter(|&partition| view[partition].replicas.contains(&node.id)) {
+            let records = read_back(node.addresses.api, stream, partition, identify).await?;
+            copies[partition].push(Copy { node: node.id.clone(), records });
+        }
+    }
+    Ok(copies)
+}
 
 /// Reads all committed records of a partition from the server at `address`.
 pub(super) async fn read_back(

@@ -9,6 +9,7 @@ use super::checker::Judgement;
 use super::copy_job::JobCounts;
 use super::hurt::Outage;
 use super::ledger::{Outcomes, Told};
+use super::mqtt::MqttCounts;
 use super::plan::{Plan, Scenario, Storage};
 
 /// How long a partition may take no message at most. Beyond that the run has failed. No fault lasts long, and at
@@ -39,20 +40,23 @@ impl Report {
     /// The first part of the plan that no message has reached.
     fn unreached(&self) -> Option<&'static str> {
         let has_kafka_producers = self.plan.scenario.has_all_clients();
+        let MqttCounts { acked_qos_1, acked_qos_2, .. } = self.judgement.mqtt;
         let parts = [
             ("an ack", self.judgement.acked == 0),
             ("an ack for Kafka's producers", has_kafka_producers && self.told.acked_to_kafka() == 0),
             ("Kafka's consumers", self.judgement.seen_by_kafka == 0),
-            ("the copy job", self.plan.scenario != Scenario::Weather && self.judgement.job.copied == 0),
+            ("the copy job", self.plan.scenario.has_copy_job() && self.judgement.job.copied == 0),
+            ("an ack for each QoS of MQTT", self.plan.scenario.has_mqtt_clients() && acked_qos_1.min(acked_qos_2) == 0),
             ("the archive", self.plan.storage == Storage::Tiered && self.judgement.from_archive == 0),
         ];
         parts.into_iter().find_map(|(part, is_unreached)| is_unreached.then_some(part))
     }
 
-    /// Whether a partition took no message for too long. This does not apply to the weather scenario, whose
-    /// publishers stop when they are done.
+    /// Whether a partition or an MQTT client made no progress for too long. This does not apply to the weather
+    /// scenario, whose publishers stop when they are done.
     fn is_too_silent(&self) -> bool {
-        self.plan.scenario != Scenario::Weather && self.partition_silence() > SILENCE_MAX
+        self.plan.scenario != Scenario::Weather
+            && self.partition_silence().max(self.judgement.mqtt.silence) > SILENCE_MAX
     }
 
     /// The result as one line of JSON.
@@ -75,6 +79,11 @@ impl Report {
         line["copy_job"] = json!({
             "copied": copied, "commits": commits, "aborts": aborts, "processes": processes,
             "silence_ms": millis(silence),
+        });
+        let MqttCounts { acked_qos_1, acked_qos_2, stored, delivered, resumed, silence } = self.judgement.mqtt;
+        line["mqtt"] = json!({
+            "acked_qos_1": acked_qos_1, "acked_qos_2": acked_qos_2, "stored": stored, "delivered": delivered,
+            "resumed": resumed, "silence_ms": millis(silence),
         });
         for (once, Outcomes { acked, duplicates, unknown, refused, .. }) in &self.told.once {
             line["exactly_once"][once.name().replace(' ', "_")] =
@@ -152,6 +161,10 @@ impl fmt::Display for Report {
         let JobCounts { copied, commits, aborts, processes, silence } = self.judgement.job;
         writeln!(f, "copied by a job    {copied:>9} in {commits} commits, {aborts} aborts and {processes} processes")?;
         writeln!(f, "no commit for      {:>9}", shown(silence))?;
+        let MqttCounts { acked_qos_1, acked_qos_2, stored, delivered, resumed, silence } = self.judgement.mqtt;
+        writeln!(f, "acked to MQTT      {acked_qos_1:>9} with QoS 1 and {acked_qos_2} with QoS 2, of {stored} stored")?;
+        writeln!(f, "delivered by MQTT  {delivered:>9}, sessions were resumed {resumed} times")?;
+        writeln!(f, "longest MQTT wait  {:>9}", shown(silence))?;
         writeln!(f, "compared on disks  {alike_bytes:>9} bytes of each copy, in {alike_batches} batches")?;
         let silence = shown(self.told.silence_of_all(Duration::ZERO, self.load));
         writeln!(f, "no ack at all for  {silence:>9}, of one partition for {}", shown(self.partition_silence()))?;

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::copy_job::CopyJob;
+use super::copy_job::{CopyJob, JobWork};
 use super::disk::SmallDisk;
 use super::fault::Fault;
 use super::group::{Group, GroupWork};
@@ -17,6 +17,7 @@ use super::hurt::{Outage, WHOLE_MAX, carry_out};
 use super::judge::{Case, Verdict, judge};
 use super::ledger::Ledger;
 use super::message_id::MessageId;
+use super::mqtt::{MqttClients, MqttWork};
 use super::network::Network;
 use super::nodes::{Means, Nodes};
 use super::plan::{Plan, Scenario, Storage};
@@ -45,7 +46,7 @@ const LIGHT_PAUSE: Duration = Duration::from_millis(500);
 pub async fn run(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
     match plan.scenario {
         Scenario::Weather => weather::run(plan, folder).await,
-        Scenario::All | Scenario::Transactions | Scenario::Only(_) => run_faults(plan, folder).await,
+        Scenario::All | Scenario::Transactions | Scenario::Mqtt | Scenario::Only(_) => run_faults(plan, folder).await,
     }
 }
 
@@ -63,12 +64,13 @@ async fn run_faults(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
         ledger: Arc::clone(&ledger),
         servers: nodes.addresses(),
         kafka_servers: nodes.kafka_addresses(),
+        mqtt_servers: nodes.mqtt_addresses(),
         stream: STREAM.to_owned(),
         partitions: PARTITIONS,
         seed: plan.seed,
         over,
     };
-    let job = CopyJob::start(&nodes, plan.storage, &load).await?;
+    let side_loads = SideLoads::start(plan, &nodes, &load).await?;
     let mut publishers = if has_all_clients { load.start() } else { load.start_one_by_one(LIGHT_PAUSE) };
     match program {
         Some(program) => drop(publishers.spawn(go_client::run(program, load.clone()))),
@@ -93,7 +95,7 @@ async fn run_faults(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
         Some(group) => group.finish(&ledger.told()).await?,
         None => GroupWork::default(),
     };
-    let job = job.finish(&nodes).await?;
+    let SideWork { job, mqtt } = side_loads.finish(&nodes).await?;
     let told = ledger.told();
     // Kafka's producers repeat batches on purpose, so their duplicates prove nothing about the others.
     if told.once.iter().all(|(once, outcomes)| outcomes.duplicates == 0 || *once == Once::Kafka) {
@@ -112,8 +114,47 @@ async fn run_faults(plan: &Plan, folder: &Path) -> Result<Report, Failure> {
     let Verdict { mut judgement, unreadable } = judge(&mut nodes, &case).await?;
     judgement.weigh_group(&told, &group);
     judgement.weigh_job(&job);
+    judgement.weigh_mqtt(&mqtt);
     not_whole.extend(unreadable.into_iter().map(|failure| failure.to_string()));
     Ok(Report { plan: plan.clone(), load: load_time, judgement, outages, told, left_out, not_whole })
+}
+
+/// The clients that have their own streams, if the scenario has them.
+#[derive(Default)]
+struct SideLoads {
+    job: Option<CopyJob>,
+    mqtt: Option<MqttClients>,
+}
+
+/// What they have done.
+#[derive(Default)]
+struct SideWork {
+    job: JobWork,
+    mqtt: MqttWork,
+}
+
+impl SideLoads {
+    async fn start(plan: &Plan, nodes: &Nodes, load: &Load) -> Result<Self, Failure> {
+        let mut loads = Self::default();
+        if plan.scenario.has_mqtt_clients() {
+            loads.mqtt = Some(MqttClients::start(nodes, plan.storage, load).await?);
+        }
+        if plan.scenario.has_copy_job() {
+            loads.job = Some(CopyJob::start(nodes, plan.storage, load).await?);
+        }
+        Ok(loads)
+    }
+
+    async fn finish(self, nodes: &Nodes) -> Result<SideWork, Failure> {
+        let mut work = SideWork::default();
+        if let Some(job) = self.job {
+            work.job = job.finish(nodes).await?;
+        }
+        if let Some(mqtt) = self.mqtt {
+            work.mqtt = mqtt.finish(nodes).await?;
+        }
+        Ok(work)
+    }
 }
 
 /// The faults that this machine allows, the means for them, and the faults that are left out.

@@ -62,6 +62,7 @@ pub(super) struct Load {
     pub(super) ledger: Arc<Ledger>,
     pub(super) servers: Vec<SocketAddr>,
     pub(super) kafka_servers: Vec<SocketAddr>,
+    pub(super) mqtt_servers: Vec<SocketAddr>,
     pub(super) stream: String,
     pub(super) partitions: u32,
     pub(super) seed: u64,

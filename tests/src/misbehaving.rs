@@ -8,12 +8,13 @@
 //! | `crowd`, `http2` | sends that on raw sockets |
 //! | `user` | publishes and reads at every listener |
 //! | `site`, `schemas` | the streams, users, rules and schemas of the servers |
-//! | `listeners`, `kafka` | connections and logins |
+//! | `listeners`, `kafka`, `mqtt` | connections and logins |
 
 mod crowd;
 mod http2;
 mod kafka;
 mod listeners;
+mod mqtt;
 mod requests;
 mod schemas;
 mod script;

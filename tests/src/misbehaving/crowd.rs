@@ -17,6 +17,7 @@ use tokio::time::{Interval, MissedTickBehavior, timeout};
 
 use super::kafka::KafkaLink;
 use super::listeners::{Listeners, Protocol, Socket, greet_nats, read_until, send};
+use super::mqtt::MqttLink;
 use super::requests::Sender;
 use super::script::{Manner, Opening, Request, Script};
 use super::site::{Role, Site};
@@ -185,12 +186,17 @@ impl Group {
         self.tally.dialing.fetch_sub(1, Relaxed);
         let stream = dialed?;
         self.tally.connected.fetch_add(1, Relaxed);
-        let Opening::Complete(path) = &self.script.opening else { return Ok(Box::new(stream)) };
+        let path = match &self.script.opening {
+            Opening::Nothing => return Ok(Box::new(stream)),
+            Opening::Tls => return self.listeners.secure(protocol, stream).await,
+            Opening::Complete(path) => path,
+        };
         let mut socket = self.listeners.secure(protocol, stream).await?;
         match protocol {
             Protocol::Grpc | Protocol::Http1 | Protocol::Http2 => {}
             Protocol::Kafka => socket = KafkaLink::over(socket, login).await?.socket,
             Protocol::Nats => greet_nats(&mut socket, login, "").await?,
+            Protocol::Mqtt => socket = MqttLink::over(socket, login).await?.connection.into_socket(),
             Protocol::WebSocket => {
                 send(&mut socket, &self.sender.upgrade(path)).await?;
                 // A client that is refused sends its frames all the same.

@@ -33,11 +33,13 @@ pub enum Protocol {
     WebSocket,
     Kafka,
     Nats,
+    Mqtt,
 }
 
 impl Protocol {
     /// Every listener.
-    pub const ALL: &[Self] = &[Self::Grpc, Self::Http1, Self::Http2, Self::WebSocket, Self::Kafka, Self::Nats];
+    pub const ALL: &[Self] =
+        &[Self::Grpc, Self::Http1, Self::Http2, Self::WebSocket, Self::Kafka, Self::Nats, Self::Mqtt];
 
     pub(super) fn is_http2(self) -> bool {
         matches!(self, Self::Grpc | Self::Http2)
@@ -72,6 +74,8 @@ pub struct Listeners {
     http: SocketAddr,
     kafka: SocketAddr,
     nats: SocketAddr,
+    /// `None` for an older build that a benchmark compares.
+    mqtt: Option<SocketAddr>,
     /// The authority of the server's certificate, as PEM. `None` = no TLS.
     authority: Option<Arc<str>>,
 }
@@ -80,7 +84,14 @@ impl Listeners {
     /// The listeners of a server that has all of them.
     pub fn of(server: &Server, authority: Option<&str>) -> Self {
         let (kafka, nats) = (server.kafka.expect("Kafka's listener is on"), server.nats.expect("NATS is on"));
-        Self { grpc: server.grpc, http: server.http, kafka, nats, authority: authority.map(Arc::from) }
+        Self {
+            grpc: server.grpc,
+            http: server.http,
+            kafka,
+            nats,
+            mqtt: server.mqtt,
+            authority: authority.map(Arc::from),
+        }
     }
 
     fn address(&self, protocol: Protocol) -> SocketAddr {
@@ -89,6 +100,7 @@ impl Listeners {
             Protocol::Http1 | Protocol::Http2 | Protocol::WebSocket => self.http,
             Protocol::Kafka => self.kafka,
             Protocol::Nats => self.nats,
+            Protocol::Mqtt => self.mqtt.expect("the MQTT listener is on"),
         }
     }
 

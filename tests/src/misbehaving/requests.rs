@@ -7,6 +7,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use liftbridge_kafka_codec::Call;
 use liftbridge_proto::v1;
+use liftbridge_test_mqtt_client::ClientPacket;
 use prost::Message;
 
 use super::kafka;
@@ -40,6 +41,12 @@ impl Sender {
             Protocol::WebSocket => [&[0x81, 0xff, 0, 0, 0, 0][..], &length, &[0; 4]].concat().into(),
             Protocol::Kafka => length.to_vec().into(),
             Protocol::Nats => format!("PUB {NOISE} {announced}\r\n").into(),
+            Protocol::Mqtt => {
+                // The first byte of PUBLISH. MQTT encodes the length after it as Protocol Buffers do.
+                let mut head = vec![0x30];
+                prost::encode_length_delimiter(announced, &mut head).expect("memory takes all");
+                head.into()
+            }
         };
         Request { head, body: lines(sent).into(), ends: false }
     }
@@ -159,6 +166,10 @@ pub(super) fn raw(bytes: impl Into<Bytes>) -> Request {
 
 pub(super) fn of_kafka(request: &impl Call) -> Request {
     raw(kafka::frame(request))
+}
+
+pub(super) fn of_mqtt(packets: impl IntoIterator<Item = ClientPacket>) -> Request {
+    raw(Vec::from_iter(packets.into_iter().map(|packet| packet.encode())).concat())
 }
 
 /// Lines of 1 KiB, cut to this size.

@@ -64,6 +64,8 @@ pub(super) struct Request {
 pub(super) enum Opening {
     /// Only TCP.
     Nothing,
+    /// Only TLS, if the server has it.
+    Tls,
     /// TLS, and the greeting and the login of the protocol. A WebSocket has this path and query.
     Complete(String),
 }

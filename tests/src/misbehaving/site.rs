@@ -28,12 +28,16 @@ pub(super) const QUEUE: &str = "jobs";
 pub(super) const GROUP: &str = "readers";
 /// Their subject, which no stream stores.
 pub(super) const NOISE: &str = "noise";
+/// Their MQTT topic. No subscriber of [`NOISE`] gets its messages.
+pub(super) const NOISE_TOPIC: &str = "noise/mqtt";
 /// The stream of the well-behaved user.
 pub(super) const ORDERS: &str = "orders";
 /// Its stream at the WebSocket, which gets every new message.
 pub(super) const CHAT: &str = "chat";
 /// Its stream at the NATS endpoint, which does so, too.
 pub(super) const NEWS: &str = "news";
+/// Its MQTT topic. The topics of the misbehaving clients are in the same stream.
+pub(super) const READINGS: &str = "readings";
 
 /// The well-behaved user.
 const ADA: Login = Login { name: "ada", password: "ada-s3cret" };
@@ -45,6 +49,7 @@ const RULES: &[&str] = &[
     "allow ada read,write stream:chat",
     "allow ada read,write stream:invoices",
     "allow ada read,write subject:news",
+    "allow ada read,write subject:readings",
     "allow ada read subject:_INBOX.>",
     "allow eve read,write stream:wide",
     "allow eve read stream:nulls",
@@ -54,7 +59,7 @@ const RULES: &[&str] = &[
     "allow eve JoinConsumerGroup group:null-jobs",
     "allow eve all group:readers",
     "allow eve read,write subject:noise",
-    "allow eve read subject:noise.>",
+    "allow eve read,write subject:noise.>",
 ];
 /// The size of a message in the backlog.
 pub(super) const BACKLOG_MESSAGE_BYTES: usize = 100 * 1024;
@@ -99,8 +104,10 @@ impl Role {
     }
 }
 
-/// These options with Kafka's listener and the NATS endpoint.
-pub fn with_all_listeners(options: Options) -> Options {
+/// These options with Kafka's listener, the MQTT listener and the NATS endpoint.
+pub fn with_all_listeners(mut options: Options) -> Options {
+    // Benchmarks also start older builds. These ignore an unknown variable, but refuse an unknown setting.
+    options.environment.push(("LIFTBRIDGE_MQTT_LISTEN".to_owned(), "127.0.0.1:0".to_owned()));
     let lines = ["kafka.listen: 127.0.0.1:0", "nats.embedded: true", "nats.listen: 127.0.0.1:0"];
     lines.into_iter().fold(options, Options::with_config)
 }

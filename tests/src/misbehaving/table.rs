@@ -2,14 +2,16 @@
 
 mod administration;
 mod links;
+mod mqtt;
 mod schemas;
 mod transactions;
 
 use liftbridge_kafka_codec::messages::{api_versions, describe_configs, metadata};
+use liftbridge_test_mqtt_client::ClientPacket;
 
 use super::kafka::fetch_from;
-use super::listeners::Protocol::{self, Grpc, Http1, Http2, Kafka, Nats, WebSocket};
-use super::requests::{Sender, lines, messages_path, of_kafka, raw};
+use super::listeners::Protocol::{self, Grpc, Http1, Http2, Kafka, Mqtt, Nats, WebSocket};
+use super::requests::{Sender, lines, messages_path, of_kafka, of_mqtt, raw};
 use super::script::{Manner, Opening, Request, Script};
 use super::site::{BACKLOG_MESSAGE_BYTES, NOISE, WIDE, WIDE_PARTITIONS};
 use crate::api::wire::StartPosition;
@@ -81,7 +83,7 @@ impl Row {
 
 /// All ways to misbehave.
 pub const ROWS: &[Row] = &[
-    Row::new("silent connections", &[Grpc, Http1, Kafka, Nats], silent),
+    Row::new("silent connections", &[Grpc, Http1, Kafka, Nats, Mqtt], silent),
     Row::new("idle connections", Protocol::ALL, idle),
     Row::new("lengths without bytes", Protocol::ALL, lengths_without_bytes),
     Row::new("stalled large requests", Protocol::ALL, stalled_large),
@@ -96,7 +98,11 @@ pub const ROWS: &[Row] = &[
     Row::new("unread messages", Protocol::ALL, unread_messages).subscribing(),
     Row::new("waiting reads", &[Http1, Http2, Kafka], waiting_reads).subscribing(),
     Row::new("unread takes from a queue", &[Grpc, Http1, Http2], unread_takes).subscribing(),
-    Row::new("too many subscriptions", &[Grpc, Http1, Http2, WebSocket, Nats], subscriptions).subscribing(),
+    Row::new("too many subscriptions", &[Grpc, Http1, Http2, WebSocket, Nats, Mqtt], subscriptions).subscribing(),
+    Row::new("unfinished CONNECT packets", &[Mqtt], mqtt::unfinished_connects),
+    Row::new("unreleased messages of QoS 2", &[Mqtt], mqtt::unreleased_messages).slow(),
+    Row::new("unread retained messages", &[Mqtt], mqtt::unread_retained_messages).subscribing().slow(),
+    Row::new("many shared subscriptions", &[Mqtt], mqtt::many_shared_filters).subscribing().slow(),
     Row::new("many transactional names", &[Grpc, Kafka], transactions::many_names).slow(),
     Row::new("costly patterns of transactions", &[Kafka], transactions::costly_patterns).causing(Work::Costly),
     Row::new("unread lists", &[Grpc, Http1, Http2, Kafka], administration::lists),
@@ -122,7 +128,7 @@ fn idle(sender: &Sender) -> Script {
     let request = match sender.protocol {
         Grpc => sender.metadata(vec!["missing".to_owned()]),
         Http1 | Http2 => sender.read("partition=0&from=new", "application/json"),
-        WebSocket | Kafka | Nats => raw(""),
+        WebSocket | Kafka | Nats | Mqtt => raw(""),
     };
     Script::new(sender.scale.connections_beyond_limit, [request])
 }
@@ -209,6 +215,7 @@ fn small_answers(sender: &Sender) -> Script {
             ..Default::default()
         }),
         Nats => raw("PING\r\n"),
+        Mqtt => of_mqtt([ClientPacket::PingReq]),
     };
     Script::new(FEW, [request]).in_all(sender.scale.calls).deaf()
 }
@@ -235,6 +242,7 @@ fn unread_messages(sender: &Sender) -> Script {
             let request = raw([head.as_bytes(), &lines(60 * KIB), b"\r\n"].concat());
             Script::new(connections, [request]).in_all(sender.scale.bytes / (60 * KIB * 8 * connections))
         }
+        Mqtt => mqtt::unread_messages(sender),
     };
     script.deaf()
 }
@@ -269,6 +277,7 @@ fn subscriptions(sender: &Sender) -> Script {
             let operations: String = (0..count).map(|sid| format!("SUB {NOISE}.{sid} {sid}\r\n")).collect();
             Script::new(FEW, [raw(operations)])
         }
+        Mqtt => mqtt::many_filters(sender),
         _ => spread(sender, vec![sender.read("from=new", "text/event-stream")], reads),
     }
 }
@@ -278,7 +287,7 @@ fn large_sizes(protocol: Protocol) -> &'static [usize] {
     match protocol {
         Grpc => &[4 * MIB],
         Http1 | Http2 => &[BODY_BYTES],
-        WebSocket | Nats => &[1_000_000],
+        WebSocket | Nats | Mqtt => &[1_000_000],
         Kafka => &[512 * KIB, 8 * MIB, 100 * MIB],
     }
 }

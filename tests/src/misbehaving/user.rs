@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use super::Failure;
 use super::kafka::{KafkaLink, fetch_from};
 use super::listeners::Protocol;
+use super::mqtt::MqttLink;
 use super::site::{ORDERS, Site};
 use grpc::GrpcLink;
 pub use http::HttpLink;
@@ -45,6 +46,7 @@ enum Link {
     WebSocket(Box<WebSocketLink>),
     Kafka(KafkaLink),
     Nats(NatsLink),
+    Mqtt(MqttLink),
 }
 
 impl<'a> User<'a> {
@@ -105,6 +107,7 @@ async fn exchange(site: &Site, protocol: Protocol, kept: &mut Option<Link>, valu
         Link::WebSocket(link) => link.exchange(value).await?,
         Link::Kafka(link) => exchange_by_kafka(link, value).await?,
         Link::Nats(link) => link.exchange(value).await?,
+        Link::Mqtt(link) => link.exchange(value).await?,
     };
     if read != value {
         return Err(format!("another message came back: {:?}", read.slice(..read.len().min(40))).into());
@@ -122,6 +125,7 @@ async fn open(site: &Site, protocol: Protocol) -> Result<Link, Failure> {
         Protocol::WebSocket => Link::WebSocket(Box::new(WebSocketLink::open(listeners, login).await?)),
         Protocol::Kafka => Link::Kafka(KafkaLink::open(listeners, login).await?),
         Protocol::Nats => Link::Nats(NatsLink::open(listeners, login).await?),
+        Protocol::Mqtt => Link::Mqtt(MqttLink::open(listeners, login).await?),
     })
 }
 

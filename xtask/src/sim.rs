@@ -16,6 +16,8 @@ pub(crate) enum World {
     Cluster,
     /// Clusters with links between them.
     Federation,
+    /// A cluster with MQTT's clients.
+    Mqtt,
     /// Each, in turn.
     #[value(alias = "both")]
     All,
@@ -27,6 +29,7 @@ impl World {
             Self::Node => "node",
             Self::Cluster => "cluster",
             Self::Federation => "federation",
+            Self::Mqtt => "mqtt",
             Self::All => "all",
         }
     }

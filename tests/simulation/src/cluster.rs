@@ -17,6 +17,7 @@ mod federation;
 mod files;
 mod medium;
 mod member;
+mod mqtt;
 mod network;
 mod outbox;
 mod parcel;
@@ -32,4 +33,5 @@ mod transactor;
 mod words;
 mod world;
 
-pub use run::{run_cluster, run_federation};
+pub use mqtt::MqttFault;
+pub use run::{run_cluster, run_federation, run_mqtt};

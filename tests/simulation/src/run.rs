@@ -14,6 +14,8 @@ pub enum WorldKind {
     Cluster,
     /// Clusters with links between them.
     Federation,
+    /// A cluster with MQTT's clients.
+    Mqtt,
 }
 
 impl WorldKind {
@@ -23,6 +25,7 @@ impl WorldKind {
             Self::Node => "node",
             Self::Cluster => "cluster",
             Self::Federation => "federation",
+            Self::Mqtt => "mqtt",
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The simulation in the tests: seeds that are always tried, and that a seed is one run.
 
-use std::process::Command;
+use std::process::{Command, Output};
 
 use liftbridge_simulation::{ACKED, REUSED_FILES, Summary, run};
 
@@ -155,10 +155,72 @@ fn no_seed_of_a_federation_breaks_a_rule() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
+fn no_seed_with_mqtt_breaks_a_rule() {
+    let sum = check_world("mqtt", 0, 5);
+    for (name, least) in [
+        ("MQTT messages acknowledged", 250),
+        ("MQTT messages stored again", 2),
+        ("MQTT deliveries", 1200),
+        ("MQTT deliveries of retained messages", 200),
+        ("MQTT saves after a takeover", 15),
+        ("MQTT wills stored", 50),
+        ("MQTT wills discarded", 6),
+        ("MQTT subscribers stalled", 3),
+        ("leaderships", 200),
+    ] {
+        assert!(sum.count(name) >= least, "the runs reach too few of `{name}`:\n{sum}");
+    }
+}
+
+/// A run with MQTT's clients and no accidents.
+fn run_calm_mqtt(arguments: &[&str]) -> Output {
+    let mut sim = Command::new(env!("CARGO_BIN_EXE_sim"));
+    sim.args(["--world", "one-mqtt", "--seed", "3", "--steps", "0"]).args(arguments);
+    sim.output().expect("cargo has built it")
+}
+
+#[test]
+fn mqtt_breaks_no_rule_in_a_calm_cluster() {
+    let output = run_calm_mqtt(&[]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let summary = Summary::parse(&String::from_utf8_lossy(&output.stdout));
+    assert_eq!(summary.count("MQTT subscribers stalled"), 1, "the run reaches its last phase:\n{summary}");
+}
+
+#[test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
+fn each_planted_fault_breaks_its_rule_about_mqtt() {
+    for (fault, expected) in [
+        ("FalseAck", "is acknowledged without a commit"),
+        ("LostDelivery", "never gets message"),
+        ("OldDelivery", "outside its subscription"),
+        ("DoublePublish", "have a duplicate of message"),
+        ("DoubleDelivery", "gets a duplicate of message"),
+        ("Reordering", "out of order"),
+        ("Reordering", "is stored ahead of"),
+        ("UnfencedSave", "has taken over"),
+        ("LostWill", "is not stored before the next CONNACK"),
+        ("DoubleWill", "have a duplicate of will"),
+        ("LostDisconnect", "is stored despite a DISCONNECT"),
+        ("LostRetain", "ends with nothing"),
+        ("StaleRetain", "gets the retained"),
+        ("HeadOfLineBlocking", "a stalled subscriber delays"),
+        ("UnboundedBuffer", "makes its server hold"),
+        ("LeakedSession", "outlives its connection"),
+        ("FreshKeys", "has a needless new key"),
+    ] {
+        let output = run_calm_mqtt(&["--fault", fault]);
+        let report = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && report.contains(expected), "{fault} is not caught:\n{report}");
+    }
+}
+
+#[test]
 #[cfg(target_os = "linux")] // Other systems have another source of random bytes.
 #[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
 fn a_seed_is_one_run_of_whole_servers() {
-    for world in ["cluster", "federation"] {
+    for world in ["cluster", "federation", "mqtt"] {
         assert_eq!(check_world(world, 1, 1), check_world(world, 1, 1));
     }
 }

@@ -110,10 +110,11 @@ struct Simulation {
 }
 
 /// The seeds are new in every run, so over time the runs cover more and more of them.
-const SIMULATIONS: [Simulation; 3] = [
+const SIMULATIONS: [Simulation; 4] = [
     Simulation { world: sim::World::Node, seeds: 200, steps: 400 },
     Simulation { world: sim::World::Cluster, seeds: 10, steps: 600 },
     Simulation { world: sim::World::Federation, seeds: 10, steps: 600 },
+    Simulation { world: sim::World::Mqtt, seeds: 6, steps: 400 },
 ];
 
 /// The duration of the cluster test in every run, in seconds. Its schedule of faults is new each time.
@@ -156,7 +157,7 @@ pub(super) const BACKGROUND: &[Lane] = &[
     &[
         Step::quick("dependencies", dependencies).needing(&["cargo-deny"]),
         Step::quick("lint", || done(lint::run())).needing(&["actionlint", "shellcheck"]),
-        Step::full("simulation", &[STORAGE, STATE_MACHINES, ARCHIVE, SIMULATOR], || done(fresh_simulation())),
+        Step::full("simulation", &[STORAGE, STATE_MACHINES, ARCHIVE, MQTT, SIMULATOR], || done(fresh_simulation())),
         Step::full("other-systems", &[PLATFORMS, LIBRARIES], || done(other_systems::run())).needing(&["rust-targets"]),
         Step::full("dist", &[&["xtask/src/dist", "ops/"]], pack_and_try).needing(&["buildah", "helm"]),
     ],

@@ -9,7 +9,7 @@ use std::process::{Command, ExitCode, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use liftbridge_dice::Dice;
-use liftbridge_simulation::{Failure, Summary, WorldKind, run, run_cluster, run_federation};
+use liftbridge_simulation::{Failure, Summary, WorldKind, run, run_cluster, run_federation, run_mqtt};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -108,7 +108,7 @@ fn log_as_asked() -> Result<(), String> {
 }
 
 fn simulate(arguments: &[String]) -> Result<(), String> {
-    let usage = "usage: sim --world node|cluster|federation|all --seed N --steps M --seeds K (0 = for ever)";
+    let usage = "usage: sim --world node|cluster|federation|mqtt|all --seed N --steps M --seeds K (0 = for ever)";
     let value = |name: &str| arguments.iter().skip_while(|argument| *argument != name).nth(1).ok_or(usage);
     let number = |name: &str| value(name)?.parse::<u64>().map_err(|_| usage);
     let (first, steps) = (number("--seed")?, number("--steps")?);
@@ -119,9 +119,14 @@ fn simulate(arguments: &[String]) -> Result<(), String> {
         "node" => &[WorldKind::Node],
         "cluster" => &[WorldKind::Cluster],
         "federation" => &[WorldKind::Federation],
-        "all" => &[WorldKind::Node, WorldKind::Cluster, WorldKind::Federation],
+        "mqtt" => &[WorldKind::Mqtt],
+        "all" => &[WorldKind::Node, WorldKind::Cluster, WorldKind::Federation, WorldKind::Mqtt],
         "one-cluster" => return tell_parent(run_cluster(first, steps)),
         "one-federation" => return tell_parent(run_federation(first, steps)),
+        "one-mqtt" => {
+            let fault = value("--fault").ok().map(|name| name.parse()).transpose()?;
+            return tell_parent(run_mqtt(first, steps, fault));
+        }
         _ => return Err(usage.to_owned()),
     };
     let seeds = number("--seeds")?;

@@ -15,6 +15,7 @@ mod durable;
 mod groups;
 mod leaders;
 mod memberships;
+pub(super) mod mqtt;
 mod offsets;
 mod own_commits;
 mod positions;

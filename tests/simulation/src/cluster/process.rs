@@ -1,4 +1,4 @@
-//! The process of a server, from a start to its end: a real broker with its gate and Kafka's listener. The world gives
+//! The process of a server, from a start to its end: a real broker with its gate and its listeners. The world gives
 //! it time and packets, and decides when its tasks, its raft node and its partitions work.
 
 mod archive;
@@ -6,6 +6,7 @@ mod balancing;
 mod client;
 mod hung_disk;
 mod kafka;
+mod mqtt;
 mod publishing;
 mod queueing;
 mod reading;
@@ -24,6 +25,7 @@ use liftbridge_kafka::KafkaListener;
 use liftbridge_links::port::Dialer;
 use liftbridge_links::{Links, LinksConfig};
 use liftbridge_metadata_raft::{Applied, ClusterState, LogIndex};
+use liftbridge_mqtt::MqttListener;
 use liftbridge_partition::Clock;
 use liftbridge_types::{HostPort, Timestamp};
 use parking_lot::Mutex;
@@ -48,6 +50,10 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A stopping server waits until its publishers have their answers, as the listeners do. It looks this often.
 const DRAINING: Duration = Duration::from_millis(100);
+
+/// How long a stopping server waits until the sessions of MQTT's clients are saved.
+const MQTT_GRACE: Duration = Duration::from_secs(1);
+const MQTT_CONNECTIONS_MAX: usize = 1000;
 
 /// The parameters of a process.
 #[derive(Clone, Debug)]
@@ -140,7 +146,8 @@ impl Process {
         let parts = Arc::new(Parts { number, clock, outbox, peers, witness, client: Mutex::default() });
         let (tasks, (stop, stopped), of_main) = (Tasks::new(time.now), oneshot::channel(), Arc::clone(&parts));
         tasks.spawn(async move {
-            let reason = of_main.run(config, linked, stopped).await.unwrap_or_else(|reason| reason);
+            let mqtt = settings.mqtt_config().map(MqttListener::without_socket);
+            let reason = of_main.run(config, mqtt, linked, stopped).await.unwrap_or_else(|reason| reason);
             of_main.outbox.say(Said::Ended { is_removed: is_removal(&reason), reason });
         });
         Self { tasks, parts, holds_level, hung_disk: None, stop: Some(stop), replicas: BTreeMap::new() }
@@ -275,6 +282,7 @@ impl Parts {
     async fn run(
         &self,
         config: BrokerConfig,
+        mut mqtt: Option<MqttListener>,
         linked: Option<Linked>,
         stopped: oneshot::Receiver<()>,
     ) -> Result<String, String> {
@@ -291,6 +299,9 @@ impl Parts {
             let caller = gate_session.caller(None, None).await.map_err(|refusal| refusal.to_string())?;
             let mut kafka = KafkaListener::without_sockets(kafka_config(self.number));
             kafka.serve(&broker, gate.clone()).await;
+            if let Some(mqtt) = &mut mqtt {
+                mqtt.serve(&broker, gate.clone(), MQTT_CONNECTIONS_MAX);
+            }
             let (peers, witness, outbox) = (Arc::clone(&self.peers), Arc::clone(&self.witness), self.outbox.clone());
             let (broker, kafka) = (broker.clone(), Arc::new(kafka));
             let (dialer, config) = linked.map(|it| (it.dialer, it.config)).unzip();
@@ -305,6 +316,7 @@ impl Parts {
                 gate,
                 caller,
                 kafka,
+                mqtt: mqtt.as_ref().map(MqttListener::service).unwrap_or_default(),
                 peers,
                 witness,
                 outbox,
@@ -316,6 +328,9 @@ impl Parts {
             failed = starting => return failed,
             reason = broker.expelled() => return Err(reason),
             _ = stopped => {}
+        }
+        if let Some(mqtt) = mqtt {
+            mqtt.stop(MQTT_GRACE).await;
         }
         broker.leaderships().transfer_leaderships().await;
         for _ in 0..STOP_TIMEOUT.as_millis() / DRAINING.as_millis() {

@@ -5,7 +5,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use parking_lot::Mutex;
 
 use super::federation::Federation;
-use super::world::World;
+use super::mqtt::MqttFault;
+use super::world::{MqttWorld, World};
 use crate::run::{Failure, WorldKind};
 use crate::summary::Summary;
 use crate::trace::Trace;
@@ -31,7 +32,7 @@ pub(super) trait Simulated {
 /// # Errors
 /// If a rule is broken, or the code under test panics.
 pub fn run_cluster(seed: u64, steps: u64) -> Result<Summary, Failure> {
-    run::<World>(WorldKind::Cluster, seed, steps)
+    run(World::new(seed), WorldKind::Cluster, seed, steps)
 }
 
 /// The same for clusters with links between them.
@@ -39,14 +40,21 @@ pub fn run_cluster(seed: u64, steps: u64) -> Result<Summary, Failure> {
 /// # Errors
 /// See [`run_cluster`].
 pub fn run_federation(seed: u64, steps: u64) -> Result<Summary, Failure> {
-    run::<Federation>(WorldKind::Federation, seed, steps)
+    run(Federation::new(seed), WorldKind::Federation, seed, steps)
 }
 
-fn run<W: Simulated>(kind: WorldKind, seed: u64, steps: u64) -> Result<Summary, Failure> {
+/// The same for a cluster with MQTT's clients. A planted fault must break a rule.
+///
+/// # Errors
+/// See [`run_cluster`].
+pub fn run_mqtt(seed: u64, steps: u64, fault: Option<MqttFault>) -> Result<Summary, Failure> {
+    run(MqttWorld::new(seed).with_fault(fault), WorldKind::Mqtt, seed, steps)
+}
+
+fn run(mut world: impl Simulated, kind: WorldKind, seed: u64, steps: u64) -> Result<Summary, Failure> {
     std::panic::set_hook(Box::new(|panic| {
         PANIC.lock().get_or_insert_with(|| panic.to_string());
     }));
-    let mut world = W::new(seed);
     for step in 0..=steps + 1 {
         let lived = catch_unwind(AssertUnwindSafe(|| match step {
             0 => world.found(),

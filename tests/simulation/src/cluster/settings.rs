@@ -11,12 +11,14 @@ use liftbridge_broker::{
 use liftbridge_commitlog::{FaultyVolume, KeyRing, LogOptions, MasterKey, SyncPolicy};
 use liftbridge_dice::Dice;
 use liftbridge_kafka::{GroupRules, KafkaConfig, ListenerAddresses, TopicDefaults};
+use liftbridge_mqtt::{IfRefused, MqttConfig};
 use liftbridge_transactions::Rules;
-use liftbridge_types::{AckPolicy, BrokerId, HostPort, StreamSettings};
+use liftbridge_types::{AckPolicy, BrokerId, HostPort, StreamName, StreamSettings};
 
 use super::bucket::{Bucket, URL};
 use super::checkers::PublishedActivity;
 use super::member::SESSION;
+use super::mqtt::DEFAULT_STREAM;
 use super::words::server;
 
 /// How long an in-sync replica may lag.
@@ -51,6 +53,7 @@ pub(super) struct Settings {
     scrub_interval: Option<Duration>,
     pub(super) repeating: Repeating,
     pub(super) racks: Option<Racks>,
+    has_mqtt: bool,
 }
 
 /// The racks of a world, and how many of its servers vote.
@@ -102,12 +105,17 @@ enum RepeatingKind {
 }
 
 impl Repeating {
+    fn off() -> Self {
+        let id_window = StreamSettings::default().duplicate_window;
+        Self { kind: RepeatingKind::Off, limits: ProducerLimits::default(), id_window, expects_offsets: true }
+    }
+
     /// Only half of the seeds have clients that repeat messages, so the others keep the runs that once found bugs.
     pub(super) fn of_seed(seed: u64) -> Self {
-        let (limits, id_window) = (ProducerLimits::default(), StreamSettings::default().duplicate_window);
         if !matches!(seed % 4, 1 | 2) {
-            return Self { kind: RepeatingKind::Off, limits, id_window, expects_offsets: true };
+            return Self::off();
         }
+        let limits = ProducerLimits::default();
         let mut dice = Dice::new(seed.rotate_left(32));
         let (kind, limits) = if dice.percent(25) {
             let expire_after =
@@ -165,6 +173,7 @@ impl Settings {
             scrub_interval: dice.percent(30).then(|| Duration::from_secs(5 + dice.below(20))),
             repeating,
             racks: None,
+            has_mqtt: false,
         }
     }
 
@@ -176,6 +185,26 @@ impl Settings {
         syncs.journal.settle_bytes = 500 + dice.below(16_000);
         syncs.journal.log_sync_bytes = syncs.journal.settle_bytes / 4;
         syncs
+    }
+
+    /// Gives the servers a listener for MQTT, and the usual memory for the message ids of QoS 2 and wills.
+    pub(super) fn enable_mqtt(&mut self) {
+        self.has_mqtt = true;
+        // The topics get few messages, and retention must still overtake some sessions.
+        self.messages_kept = self.messages_kept.and(Some(10));
+        self.repeating = Repeating { expects_offsets: false, ..Repeating::off() };
+    }
+
+    /// The configuration of the listener for MQTT, if there is one.
+    pub(super) fn mqtt_config(&self) -> Option<MqttConfig> {
+        self.has_mqtt.then(|| MqttConfig {
+            address: HostPort { host: "server".to_owned(), port: 1883 },
+            default_stream: StreamName::new(DEFAULT_STREAM).expect("a legal name"),
+            if_refused: IfRefused::Close,
+            // Sessions must outlast a clock that is years ahead.
+            session_expiry_max: Duration::from_secs(u32::MAX.into()),
+            filters_max: 1000,
+        })
     }
 
     /// Whether a server may lose acknowledged records when its power fails. Then other replicas must have them.

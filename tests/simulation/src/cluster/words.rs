@@ -16,6 +16,7 @@ use liftbridge_replication::Message;
 use liftbridge_types::{BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionId, StreamId, StreamName};
 
 use super::checkers::{DeliveredMessage, Sample, Version};
+use super::mqtt::is_mqtt_stream;
 use super::parcel::Receipt;
 use super::transactor::Acted;
 
@@ -61,9 +62,9 @@ pub(super) fn is_output(name: &str) -> bool {
     matches!(name, OUTPUT | COMPACTED_OUTPUT)
 }
 
-/// Whether the stream with this name belongs to the servers, the transactional producers, the queue or the registry.
+/// Whether this stream belongs to the servers, the transactional producers, the queue, the registry or MQTT.
 pub(super) fn is_reserved(name: &str) -> bool {
-    name.starts_with("__") || is_output(name) || name == DEAD_LETTERS || name == CHECKED
+    name.starts_with("__") || is_output(name) || name == DEAD_LETTERS || name == CHECKED || is_mqtt_stream(name)
 }
 
 /// The broker id of a server.

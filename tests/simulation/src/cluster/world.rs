@@ -19,6 +19,7 @@ mod judging;
 mod last_transactions;
 mod members;
 mod moves;
+mod mqtt;
 mod operator;
 mod producer_judging;
 mod producers;
@@ -58,6 +59,8 @@ use crate::trace::Trace;
 use clocks::Clocks;
 use harmed_files::Harmed;
 use members::Members;
+use mqtt::Fleet;
+pub(super) use mqtt::MqttWorld;
 use producers::Producers;
 use queueing::Queueing;
 use reading::Question;
@@ -125,6 +128,7 @@ pub(super) struct World {
     removal_forced: BTreeSet<u64>,
     consumers: Vec<Consumer>,
     members: Members,
+    fleet: Fleet,
     producers: Producers,
     queueing: Queueing,
     registering: Registering,
@@ -196,6 +200,7 @@ impl Simulated for World {
             removal_forced: BTreeSet::new(),
             consumers: consumers::all(),
             members: Members::of_seed(seed),
+            fleet: Fleet::default(),
             producers: Producers::default(),
             queueing: Queueing::of_seed(seed),
             registering: Registering::of_seed(seed),
@@ -221,14 +226,7 @@ impl Simulated for World {
 
     /// Lets the first servers form a cluster with some streams.
     fn found(&mut self) -> Result<(), String> {
-        self.numbers(|_| true).into_iter().try_for_each(|number| self.start(number))?;
-        while !self.servers.values().all(Server::serves) {
-            if self.now > FOUNDING_MAX {
-                let amiss = self.what_is_amiss();
-                return Err(format!("servers that nothing happens to do not become a cluster: {amiss:?}"));
-            }
-            self.beat(Duration::from_millis(10))?;
-        }
+        self.form_cluster()?;
         self.shrink_table_segments()?;
         self.serve_anywhere(|client| async move { client.find_coordinator("first").map(drop).await })?;
         if self.transacting.is_on() || self.queueing.is_on {
@@ -275,6 +273,19 @@ impl Simulated for World {
 }
 
 impl World {
+    /// Starts the first servers, and waits until all of them serve.
+    fn form_cluster(&mut self) -> Result<(), String> {
+        self.numbers(|_| true).into_iter().try_for_each(|number| self.start(number))?;
+        while !self.servers.values().all(Server::serves) {
+            if self.now > FOUNDING_MAX {
+                let amiss = self.what_is_amiss();
+                return Err(format!("servers that nothing happens to do not become a cluster: {amiss:?}"));
+            }
+            self.beat(Duration::from_millis(10))?;
+        }
+        Ok(())
+    }
+
     /// Lets a few milliseconds pass.
     fn short_beat(&mut self) -> Result<(), String> {
         let pause = Duration::from_micros(2000 + self.dice.below(12_000));
@@ -305,6 +316,7 @@ impl World {
         self.let_members_work()?;
         self.let_transactors_work()?;
         self.let_queue_work()?;
+        self.let_devices_work()?;
         self.use_registry()?;
         if self.steps > 0 && self.dice.percent(1) {
             self.shrink_table_segments()?;
@@ -370,6 +382,7 @@ impl World {
     fn send(&mut self, from: u64, to: u64, packet: Packet) {
         tracing::trace!("{:?} to {to}: {packet:?}", self.now);
         self.trace.note_hash(&(self.now, from, to, std::mem::discriminant(&packet)));
+        self.note_mqtt_save(from, to, &packet);
         if self.servers.contains_key(&to) {
             self.network.send(self.now, from, to, packet, &mut self.dice);
         }
@@ -439,6 +452,7 @@ impl World {
             server.paused = false;
         }
         self.producers.on_ended(number);
+        self.fleet.on_ended(number);
         self.network.drop_to(number, self.servers.keys().copied());
         self.rules.watermarks.forget(number);
         self.rules.agreed.forget(number);

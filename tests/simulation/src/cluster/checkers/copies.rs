@@ -1,9 +1,10 @@
 //! Rule: no move lowers the number of whole copies. A replica that has every committed record leaves its partition
-//! only if as many whole copies remain as there were, or as the partition is to have.
+//! only if as many whole copies remain as there were, or as the partition is to have. A move need not wait for
+//! an old replica that stays, if its disk is slow.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use liftbridge_metadata_raft::{Applied, ClusterEvent, Partition};
+use liftbridge_metadata_raft::{Applied, ClusterEvent, ClusterState, DiskSpeed, Partition};
 use liftbridge_types::BrokerId;
 
 use super::Verdict;
@@ -12,10 +13,34 @@ use crate::cluster::words::PartitionKey;
 /// The whole copies of each partition, as each server knows them. Only one process sees changes without a gap.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct WholeCopies {
-    known: BTreeMap<u64, BTreeMap<PartitionKey, BTreeSet<BrokerId>>>,
+    known: BTreeMap<u64, BTreeMap<PartitionKey, Copies>>,
+    /// The servers whose disk has counted as slow. Another server may apply the changes of that time much later.
+    slow: BTreeSet<BrokerId>,
+}
+
+#[derive(Debug, Default)]
+struct Copies {
+    whole: BTreeSet<BrokerId>,
+    /// The replicas before the present move, if its beginning was seen.
+    before_move: Option<BTreeSet<BrokerId>>,
+}
+
+impl Copies {
+    fn update(&mut self, agreed: &Partition) {
+        self.whole = whole_copies(agreed);
+        if agreed.leaving.is_empty() {
+            self.before_move = Some(agreed.replicas.iter().cloned().collect());
+        }
+    }
 }
 
 impl WholeCopies {
+    /// Notes the slow disks in a server's metadata.
+    pub(in crate::cluster) fn on_known(&mut self, state: &ClusterState) {
+        let slow = state.brokers().iter().filter(|(_, broker)| broker.disk.speed == DiskSpeed::Slow);
+        self.slow.extend(slow.map(|(id, _)| id.clone()));
+    }
+
     /// Checks a change that a server applied.
     pub(in crate::cluster) fn on_applied(&mut self, server: u64, applied: &Applied) -> Verdict {
         let known = self.known.entry(server).or_default();
@@ -23,17 +48,20 @@ impl WholeCopies {
             match event {
                 ClusterEvent::Replaced => known.clear(),
                 // The operator has given up the copies of that server.
-                ClusterEvent::BrokerRemoved(id) => known.values_mut().for_each(|whole| whole.retain(|it| it != id)),
+                ClusterEvent::BrokerRemoved(id) => {
+                    known.values_mut().for_each(|copies| copies.whole.retain(|it| it != id))
+                }
                 ClusterEvent::StreamCreated(stream) => {
                     for (partition, agreed) in stream.numbered_partitions() {
-                        known.insert(PartitionKey { stream: stream.id, partition }, whole_copies(agreed));
+                        known.entry(PartitionKey { stream: stream.id, partition }).or_default().update(agreed);
                     }
                 }
                 ClusterEvent::PartitionsReassigned(reassigned) => {
                     for (partition, agreed) in &reassigned.partitions {
                         let key = PartitionKey { stream: reassigned.stream, partition: *partition };
-                        let before = known.insert(key, whole_copies(agreed)).unwrap_or_default();
-                        check_change(key, &before, agreed)?;
+                        let copies = known.entry(key).or_default();
+                        check_change(key, copies, agreed, &self.slow)?;
+                        copies.update(agreed);
                     }
                 }
                 _ => {}
@@ -52,9 +80,13 @@ fn whole_copies(agreed: &Partition) -> BTreeSet<BrokerId> {
     agreed.isr.iter().chain(agreed.eligible.iter()).cloned().collect()
 }
 
-fn check_change(key: PartitionKey, before: &BTreeSet<BrokerId>, after: &Partition) -> Verdict {
+fn check_change(key: PartitionKey, copies: &Copies, after: &Partition, slow: &BTreeSet<BrokerId>) -> Verdict {
+    let before = &copies.whole;
     let Some(gone) = before.iter().find(|id| !after.replicas.contains(id)) else { return Ok(()) };
-    if whole_copies(after).len() >= before.len().min(after.staying().count()) {
+    let whole = whole_copies(after);
+    let is_old = |id: &BrokerId| copies.before_move.as_ref().is_none_or(|replicas| replicas.contains(id));
+    let awaited = after.staying().filter(|&id| whole.contains(id) || !(slow.contains(id) && is_old(id)));
+    if whole.len() >= before.len().min(awaited.count()) {
         return Ok(());
     }
     Err(format!("{key} has fewer whole copies than {before:?}, because server {gone} has left: {after:?}"))

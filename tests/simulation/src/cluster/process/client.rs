@@ -8,6 +8,7 @@ use liftbridge_gate::{Caller, Gate, NeedsRights};
 use liftbridge_kafka::KafkaListener;
 use liftbridge_links::Links;
 use liftbridge_metadata_raft::Command;
+use liftbridge_mqtt::MqttService;
 
 use crate::cluster::medium::Witness;
 use crate::cluster::outbox::Outbox;
@@ -23,6 +24,7 @@ pub(in crate::cluster) struct Client {
     pub(in crate::cluster) caller: Caller,
     pub(in crate::cluster) links: Arc<Links>,
     pub(super) kafka: Arc<KafkaListener>,
+    pub(super) mqtt: MqttService,
     pub(super) peers: Arc<Connections>,
     pub(super) witness: Arc<Witness>,
     pub(super) outbox: Outbox,

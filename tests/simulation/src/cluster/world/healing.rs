@@ -26,8 +26,8 @@ const DISTURBING: Duration = Duration::from_secs(10);
 const BEATS_PER_DISTURBANCE: u64 = 60;
 
 impl World {
-    /// Ends all faults, waits until the cluster has recovered, and checks everything.
-    pub(in crate::cluster) fn recover(&mut self) -> Result<(), String> {
+    /// Repairs the network, the disks and the clocks, and lets frozen servers go on.
+    pub(super) fn end_faults(&mut self) -> Result<(), String> {
         self.trace.tell(format!("{:?} everything is mended", self.now));
         (self.healing, self.mended_at) = (true, self.now);
         self.transacting.busy_until = self.now;
@@ -40,6 +40,12 @@ impl World {
         self.release_disks()?;
         self.set_clocks_right();
         self.finish_upgrade();
+        Ok(())
+    }
+
+    /// Ends all faults, waits until the cluster has recovered, and checks everything.
+    pub(in crate::cluster) fn recover(&mut self) -> Result<(), String> {
+        self.end_faults()?;
         self.become_well()?;
         self.disturb_consumers_only()?;
         self.become_well()?;
@@ -126,7 +132,7 @@ impl World {
     }
 
     /// Lets clients go on for a while, and then waits until the cluster has recovered.
-    fn become_well(&mut self) -> Result<(), String> {
+    pub(super) fn become_well(&mut self) -> Result<(), String> {
         let (publishing_end, end) = (self.now + PUBLISHING, self.now + HEALING_MAX);
         loop {
             self.short_beat()?;
@@ -285,7 +291,7 @@ impl World {
         None
     }
 
-    fn check_end(&mut self) -> Result<(), String> {
+    pub(super) fn check_end(&mut self) -> Result<(), String> {
         let state = self.agreed()?;
         self.rules.changes.check_end(&state)?;
         if !self.has_given_up_positions() {

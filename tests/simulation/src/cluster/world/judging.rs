@@ -7,6 +7,7 @@ use liftbridge_types::{LeaderEpoch, Offset};
 
 use super::World;
 use crate::cluster::checkers::{Contents, Offsets, check_vouched, members};
+use crate::cluster::mqtt::is_mqtt_stream;
 use crate::cluster::process::Process;
 use crate::cluster::replica::{Replica, is_irreconcilable};
 use crate::cluster::words::{
@@ -53,6 +54,7 @@ impl World {
                 }
                 self.rules.watermarks.on_closed(number, partition);
                 self.producers.on_ended(number);
+                self.fleet.offline_count += 1;
                 Ok(())
             }
             Said::Vacated { partition } => {
@@ -85,6 +87,9 @@ impl World {
 
     fn on_applied(&mut self, number: u64, applied: &Applied) -> Result<(), String> {
         self.rules.agreed.on_applied(number, applied)?;
+        if let Some(state) = self.servers[&number].state() {
+            self.rules.copies.on_known(&state);
+        }
         self.rules.copies.on_applied(number, applied)?;
         self.rules.activity.on_applied(applied);
         for event in &applied.events {
@@ -134,6 +139,7 @@ impl World {
                 Some(QUEUES) => self.on_queue_state_stored(&seen)?,
                 Some(CHECKED) => crate::cluster::checkers::Schemas::on_stored(&seen.value)?,
                 Some(DEAD_LETTERS) => self.on_letter_stored(&seen)?,
+                Some(name) if is_mqtt_stream(name) => self.on_mqtt_stored(partition, &seen)?,
                 Some(name) if is_output(name) => self.on_output_stored(partition, &seen)?,
                 _ => {}
             }

@@ -9,6 +9,7 @@ use liftbridge_metadata_raft::{
 use liftbridge_types::{BrokerId, SettingOverrides, StreamName, StreamSetting};
 
 use super::{Step, World};
+use crate::cluster::mqtt::TOPIC_STREAMS;
 use crate::cluster::words::{COMPACTED_OUTPUT, OUTPUT};
 
 impl World {
@@ -111,6 +112,9 @@ impl World {
     }
 
     pub(super) fn some_stream(&mut self) -> StreamName {
+        if self.fleet.is_on() && self.dice.percent(50) {
+            return StreamName::new(TOPIC_STREAMS[self.dice.index(TOPIC_STREAMS.len())]).expect("a legal name");
+        }
         if (self.transacting.is_on() || self.queueing.is_on) && self.dice.percent(30) {
             return StreamName::new([OUTPUT, COMPACTED_OUTPUT][self.dice.index(2)]).expect("a legal name");
         }

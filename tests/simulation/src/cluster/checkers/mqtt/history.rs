@@ -1,0 +1,163 @@
+//! What MQTT's clients have sent and got, and what the servers have committed. All times are the world's.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use liftbridge_mqtt_state::StoredSession;
+use liftbridge_test_mqtt_client::{Message, Qos};
+use liftbridge_types::Offset;
+
+use crate::cluster::parcel::number_of;
+use crate::cluster::words::PartitionKey;
+
+/// The history of a run. Messages and wills are known by their numbers, which rise with time.
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct History {
+    pub(super) sent: BTreeMap<u64, Sent>,
+    pub(in crate::cluster) acked_at: BTreeMap<u64, Duration>,
+    /// The messages that were sent on more than one connection.
+    pub(in crate::cluster) resent: BTreeSet<u64>,
+    pub(in crate::cluster) wills: BTreeMap<u64, Will>,
+    pub(in crate::cluster) copies: BTreeMap<u64, Vec<StoredCopy>>,
+    /// By client id.
+    pub(in crate::cluster) subscriptions: BTreeMap<String, Subscription>,
+    /// The ids of the clients whose sessions are not persistent.
+    pub(in crate::cluster) visitors: BTreeSet<String>,
+    /// The logs of `__mqtt` and `__mqtt_retained`, without compaction.
+    pub(in crate::cluster) tables: BTreeMap<PartitionKey, BTreeMap<Offset, TableRecord>>,
+    /// The offsets before which some replica has removed the messages.
+    pub(in crate::cluster) removed_to: BTreeMap<PartitionKey, Offset>,
+    /// The times at which some server took the stream of the wills for read-only.
+    pub(in crate::cluster) read_only_at: BTreeSet<Duration>,
+    /// A time in which nothing has happened to servers, disks and the network.
+    pub(in crate::cluster) calm: Range<Duration>,
+    /// When a client last got anything but PINGRESP.
+    pub(in crate::cluster) last_event_at: Duration,
+}
+
+#[derive(Debug)]
+pub(super) struct Sent {
+    pub(super) message: Message,
+    pub(super) at: Duration,
+}
+
+/// The fate of the connection that has a will.
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct Will {
+    /// When the client got its CONNACK.
+    pub(in crate::cluster) accepted_at: Option<Duration>,
+    pub(in crate::cluster) ending: Option<Ending>,
+}
+
+/// How a connection has ended for its client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::cluster) enum Ending {
+    Broken,
+    Disconnected { at: Duration },
+}
+
+/// A committed record with a message.
+#[derive(Debug)]
+pub(in crate::cluster) struct StoredCopy {
+    pub(in crate::cluster) stream: String,
+    pub(in crate::cluster) partition: PartitionKey,
+    pub(in crate::cluster) offset: Offset,
+    pub(in crate::cluster) committed_at: Duration,
+}
+
+/// The subscription of one client to all topics with a prefix.
+#[derive(Debug)]
+pub(in crate::cluster) struct Subscription {
+    pub(in crate::cluster) prefix: &'static str,
+    pub(in crate::cluster) qos: Qos,
+    /// The times of its first SUBSCRIBE and its first SUBACK.
+    pub(in crate::cluster) requested_at: Duration,
+    pub(in crate::cluster) granted_at: Option<Duration>,
+    pub(in crate::cluster) deliveries: Vec<Delivery>,
+}
+
+impl Subscription {
+    /// The deliveries from streams, which are all but the retained messages.
+    pub(super) fn streamed(&self) -> impl DoubleEndedIterator<Item = &Delivery> {
+        self.deliveries.iter().filter(|delivery| !delivery.is_retained)
+    }
+}
+
+/// A message that a subscriber has got.
+#[derive(Debug)]
+pub(in crate::cluster) struct Delivery {
+    pub(in crate::cluster) number: u64,
+    pub(in crate::cluster) is_retained: bool,
+    pub(in crate::cluster) at: Duration,
+}
+
+/// A committed record of one of the two tables.
+#[derive(Debug)]
+pub(in crate::cluster) struct TableRecord {
+    pub(in crate::cluster) key: Bytes,
+    /// The client id or the topic of its entry. A deletion has none.
+    pub(in crate::cluster) name: Option<String>,
+    pub(in crate::cluster) session: Option<StoredSession>,
+}
+
+impl History {
+    /// Notes a new message, and puts its number in front of its payload.
+    pub(in crate::cluster) fn numbered(&mut self, mut message: Message, now: Duration) -> Message {
+        let number = self.sent.len() as u64 + 1;
+        message.payload = [&number.to_be_bytes(), &message.payload[..]].concat();
+        self.sent.insert(number, Sent { message: message.clone(), at: now });
+        message
+    }
+
+    /// The number of a message, which must have the topic and the payload that were sent.
+    pub(in crate::cluster) fn number_of(&self, message: &Message) -> Result<u64, String> {
+        let is_same = |sent: &Sent| sent.message.topic == message.topic && sent.message.payload == message.payload;
+        let number = number_of(&message.payload).filter(|number| self.sent.get(number).is_some_and(is_same));
+        number.ok_or_else(|| format!("nobody has published {message:?}"))
+    }
+
+    /// The sessions that `__mqtt` has now.
+    pub(in crate::cluster) fn sessions(&self) -> impl Iterator<Item = &StoredSession> {
+        self.tables.values().flat_map(|log| {
+            let newest: BTreeMap<_, _> = log.values().map(|record| (&record.key, &record.session)).collect();
+            newest.into_values().flatten()
+        })
+    }
+
+    pub(super) fn topic(&self, number: u64) -> &str {
+        &self.sent[&number].message.topic
+    }
+
+    pub(super) fn copies_of(&self, number: u64) -> &[StoredCopy] {
+        self.copies.get(&number).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether a resent message with QoS 1 is stored both before a newer one and after its last copy. Nothing can stop
+    /// an append that the server of the broken connection has passed on.
+    pub(super) fn has_late_duplicate(&self, number: u64, newer: u64) -> bool {
+        let Some(last) = self.copies_of(newer).iter().map(|copy| copy.offset).max() else { return false };
+        let copies = self.copies_of(number);
+        self.resent.contains(&number)
+            && self.sent[&number].message.qos == Qos::AtLeastOnce
+            && copies.iter().any(|copy| copy.offset < last)
+            && copies.iter().any(|copy| copy.offset > last)
+    }
+
+    pub(super) fn persistent_subscriptions(&self) -> impl Iterator<Item = (&String, &Subscription)> {
+        self.subscriptions.iter().filter(|(client, _)| !self.visitors.contains(*client))
+    }
+
+    /// A message with its history, for the report of a failure.
+    pub(super) fn describe(&self, number: u64) -> String {
+        let Sent { message, at } = &self.sent[&number];
+        let kind = if self.wills.contains_key(&number) { "will" } else { "message" };
+        let mut facts = vec![message.topic.clone(), format!("QoS {}", message.qos as u8), format!("made at {at:?}")];
+        facts.extend(self.acked_at.get(&number).map(|at| format!("acknowledged at {at:?}")));
+        for StoredCopy { partition, offset, committed_at, .. } in self.copies_of(number) {
+            facts.push(format!("offset {offset} of {partition} at {committed_at:?}"));
+        }
+        format!("{kind} {number} ({})", facts.join(", "))
+    }
+}

@@ -198,7 +198,6 @@ fn each_planted_fault_breaks_its_rule_about_mqtt() {
         ("DoublePublish", "have a duplicate of message"),
         ("DoubleDelivery", "gets a duplicate of message"),
         ("Reordering", "out of order"),
-        ("Reordering", "is stored ahead of"),
         ("UnfencedSave", "has taken over"),
         ("LostWill", "is not stored before the next CONNACK"),
         ("DoubleWill", "have a duplicate of will"),

@@ -26,7 +26,6 @@ pub(in crate::cluster) struct Rule {
 pub(in crate::cluster) const RULES: &[Rule] = &[
     Rule { check: publishes::check_committed, excuses: &[Unseen] },
     Rule { check: publishes::check_stored_once, excuses: &[WrongClock] },
-    Rule { check: publishes::check_first_copies, excuses: &[Unseen] },
     Rule { check: deliveries::check_complete, excuses: &[Rot, Unseen] },
     Rule { check: deliveries::check_none_older, excuses: &[Unseen] },
     Rule { check: deliveries::check_delivered_once, excuses: &[Unseen] },

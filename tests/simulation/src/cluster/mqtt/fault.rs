@@ -5,7 +5,7 @@
 pub enum MqttFault {
     /// The wire acknowledges a PUBLISH to its publisher, and drops it.
     FalseAck,
-    /// The wire acknowledges a delivery to the server, and drops it.
+    /// The wire acknowledges the delivery of a reading to the server, and drops it.
     LostDelivery,
     /// The wire clears the RETAIN flag of deliveries, so old messages pass for new ones.
     OldDelivery,

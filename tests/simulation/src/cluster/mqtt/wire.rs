@@ -6,7 +6,7 @@ use futures_util::FutureExt as _;
 use liftbridge_test_mqtt_client::{Ack, AckKind, ClientPacket, Message, ProtocolError, Publish, Qos, ServerPacket};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 
-use super::MqttFault;
+use super::{DATA_STREAM, MqttFault, stream_of_topic};
 
 /// A connection. Dropping it closes it, after the bytes that were written.
 #[derive(Debug)]
@@ -100,7 +100,9 @@ impl Wire {
         self.has_resumed_session |= matches!(packet, ServerPacket::ConnAck { session_present: true, .. });
         if let ServerPacket::Publish(publish) = &mut packet {
             match (self.fault, publish.message.qos) {
-                (Some(MqttFault::LostDelivery), Qos::AtLeastOnce) => {
+                (Some(MqttFault::LostDelivery), Qos::AtLeastOnce)
+                    if stream_of_topic(&publish.message.topic) == DATA_STREAM =>
+                {
                     return self.pass_to_server(ClientPacket::Ack(puback(publish)));
                 }
                 (Some(MqttFault::DoubleDelivery), Qos::ExactlyOnce) => {

@@ -6,8 +6,10 @@ use liftbridge_test_mqtt_client::Qos;
 
 use super::{Delivery, History, StoredCopy, Verdict};
 
-/// A persistent session gets each matching message that is committed after its SUBACK. Otherwise retention has removed
+/// A persistent session gets each matching message that is published after its SUBACK. Otherwise retention has removed
 /// the message, and the session counts it as missed.
+///
+/// A later commit is not enough: under a new leader, a subscription begins after all records of the earlier leaders.
 pub(super) fn check_complete(history: &History) -> Verdict {
     let is_removed = |copy: &StoredCopy| history.removed_to.get(&copy.partition).is_some_and(|end| copy.offset < *end);
     for (client, subscription) in history.persistent_subscriptions() {
@@ -16,7 +18,7 @@ pub(super) fn check_complete(history: &History) -> Verdict {
         let session = history.sessions().find(|session| session.opened.key.client_id == *client);
         let mut missed = session.map_or(0, |session| session.state.missed);
         for (&number, copies) in &history.copies {
-            let Some(copy) = copies.last().filter(|copy| copy.committed_at > granted_at) else { continue };
+            let Some(copy) = copies.last().filter(|_| history.sent[&number].at >= granted_at) else { continue };
             if received.contains(&number) || !history.topic(number).starts_with(subscription.prefix) {
                 continue;
             }

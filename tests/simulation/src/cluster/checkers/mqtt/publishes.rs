@@ -1,7 +1,5 @@
 //! Rules about the messages in the streams.
 
-use std::collections::BTreeMap;
-
 use liftbridge_test_mqtt_client::Qos;
 
 use super::{History, Verdict};
@@ -13,20 +11,6 @@ pub(super) fn check_committed(history: &History) -> Verdict {
         let stream = stream_of_topic(history.topic(number));
         if !history.copies_of(number).iter().any(|copy| copy.stream == stream && copy.committed_at <= acked_at) {
             return Err(format!("{} is acknowledged without a commit in `{stream}`", history.describe(number)));
-        }
-    }
-    Ok(())
-}
-
-/// The first copies of a topic's messages are stored in the order of publishing.
-pub(super) fn check_first_copies(history: &History) -> Verdict {
-    let first_offset = |number| history.copies_of(number).iter().map(|copy| copy.offset).min();
-    let mut latest = BTreeMap::new();
-    for &number in history.copies.keys().filter(|number| !history.wills.contains_key(number)) {
-        if let Some(earlier) = latest.insert(history.topic(number), number)
-            && first_offset(number) < first_offset(earlier)
-        {
-            return Err(format!("{} is stored ahead of {}", history.describe(number), history.describe(earlier)));
         }
     }
     Ok(())

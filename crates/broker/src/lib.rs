@@ -158,7 +158,7 @@ pub use links::{
     ReplaysCopy, ReplaysOutcome, SharedLetters,
 };
 pub use long_work::run_long_work;
-pub use mqtt::{HeldSession, KickMqttSession, OpenedSession, TopicError, TopicStream};
+pub use mqtt::{HeldSession, KickMqttSession, MessageSource, OpenedSession, TopicError, TopicStream};
 pub use own_streams::AuditStreamError;
 pub use peers::calls::{self, ProposeAnswer, StoredPosition};
 pub use peers::{Join, JoinAnswer, NoPeers, PeerError, PeerFuture, PeerInbox, Peers};

@@ -18,5 +18,5 @@ mod upkeep;
 
 pub use operating::KickMqttSession;
 pub use sessions::{HeldSession, OpenedSession};
-pub use topics::{TopicError, TopicStream};
+pub use topics::{MessageSource, TopicError, TopicStream};
 pub(crate) use upkeep::maintain_sessions;

@@ -1,6 +1,7 @@
 //! Reading: subscriptions, single reads, consumer groups and cursors.
 
 mod cursors;
+mod epoch_end;
 mod fetch;
 mod groups;
 mod led_partition;

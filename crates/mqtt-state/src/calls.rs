@@ -21,6 +21,9 @@ pub enum MqttCall {
     Sessions(u32, Box<SessionRequest>),
     /// For the leader of `__mqtt_retained`.
     Retained(Box<RetainedRequest>),
+    /// For the same leader, which stores the message only if this connection may still publish. Otherwise a call that
+    /// was delayed could replace a value of the client's next connection.
+    Retain(ConnectionId, Box<RoutedMessage>),
     /// For the server of a connection. It answers when the connection has saved its session.
     Evict(ConnectionId, Eviction),
 }
@@ -50,6 +53,8 @@ pub enum SessionRequest {
         /// The state.
         state: SessionState,
     },
+    /// Fails if the session has a later connection, or if this one has ended and owes no will.
+    MayPublish(SessionKey, ConnectionId),
     /// Ends a connection.
     Close(CloseSession),
     /// Asks which connections of a server hold a session. The answer is `Connections`.

@@ -33,9 +33,9 @@ pub use calls::{
 pub use encoding::{decode, encode};
 pub use filter::Filter;
 pub use message::{Properties, Qos, RoutedMessage, SessionKey, TopicMessage};
-pub use receipts::{Arrival, Receipts};
+pub use receipts::{Append, Arrival, Receipts};
 pub use retained::Retained;
-pub use session::{ConnectionId, Positions, ServerRun, SessionState, Subscription, SubscriptionOptions};
+pub use session::{ConnectionId, Epochs, Positions, ServerRun, SessionState, Subscription, SubscriptionOptions};
 pub use sessions::{DueWill, Sessions, StoredSession};
 pub use topic::{InvalidTopic, is_valid_text, subject_of};
 pub use topic_streams::TopicStreams;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::message::TopicMessage;
-use crate::window::PacketId;
+use crate::window::{PacketId, PartitionKey};
 
 /// The packet ids between PUBLISH and PUBREL.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,34 +20,43 @@ struct Receipt {
     /// which must not be dropped as a duplicate.
     checksum: u32,
     /// `None` once the message is stored.
-    message_id: Option<String>,
+    append: Option<Box<Append>>,
+}
+
+/// How a message is appended, at its first attempt and at all later ones.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Append {
+    /// Its id.
+    pub message_id: String,
+    /// Only this partition recognises the id, even if the topic gets another one meanwhile.
+    pub partition: Option<PartitionKey>,
 }
 
 /// What to do with a PUBLISH.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Arrival {
-    /// Append it with this message id.
-    Store(String),
+    /// Append it.
+    Store(Append),
     /// Only answer it.
     Duplicate,
 }
 
 impl Receipts {
-    /// Takes a PUBLISH. `unused_id` is for the case that the message is new.
-    pub fn on_publish(&mut self, packet_id: PacketId, message: &TopicMessage, unused_id: String) -> Arrival {
+    /// Takes a PUBLISH. `append` is for the case that the message is new.
+    pub fn on_publish(&mut self, packet_id: PacketId, message: &TopicMessage, append: Append) -> Arrival {
         let mut hasher = crc32fast::Hasher::new_with_initial(crc32fast::hash(&message.payload));
         hasher.update(message.topic.as_bytes());
         let checksum = hasher.finalize();
         if let Some(known) = self.0.get(&packet_id).filter(|known| known.checksum == checksum) {
-            return known.message_id.clone().map_or(Arrival::Duplicate, Arrival::Store);
+            return known.append.as_deref().cloned().map_or(Arrival::Duplicate, Arrival::Store);
         }
-        self.0.insert(packet_id, Receipt { checksum, message_id: Some(unused_id.clone()) });
-        Arrival::Store(unused_id)
+        self.0.insert(packet_id, Receipt { checksum, append: Some(Box::new(append.clone())) });
+        Arrival::Store(append)
     }
 
     /// Notes that the message must not be appended again.
     pub fn on_stored(&mut self, packet_id: PacketId) {
-        self.0.entry(packet_id).and_modify(|receipt| receipt.message_id = None);
+        self.0.entry(packet_id).and_modify(|receipt| receipt.append = None);
     }
 
     /// Frees an id, after PUBREL or a refusal. Returns whether it was in use.
@@ -75,18 +84,22 @@ impl Receipts {
 mod tests {
     use super::*;
 
+    fn append(number: u32) -> Append {
+        Append { message_id: number.to_string(), partition: Some(PartitionKey { stream: 1, partition: number }) }
+    }
+
     #[test]
     fn only_the_same_message_before_its_release_is_a_duplicate() {
-        let publish = |receipts: &mut Receipts, payload: &'static str, id: &str| {
-            receipts.on_publish(1, &TopicMessage { payload: payload.into(), ..TopicMessage::default() }, id.to_owned())
+        let publish = |receipts: &mut Receipts, payload: &'static str, number| {
+            receipts.on_publish(1, &TopicMessage { payload: payload.into(), ..TopicMessage::default() }, append(number))
         };
         let mut receipts = Receipts::default();
-        assert_eq!(publish(&mut receipts, "on", "a"), Arrival::Store("a".to_owned()));
-        assert_eq!(publish(&mut receipts, "on", "b"), Arrival::Store("a".to_owned()));
+        assert_eq!(publish(&mut receipts, "on", 1), Arrival::Store(append(1)));
+        assert_eq!(publish(&mut receipts, "on", 2), Arrival::Store(append(1)));
         receipts.on_stored(1);
-        assert_eq!(publish(&mut receipts, "on", "c"), Arrival::Duplicate);
-        assert_eq!(publish(&mut receipts, "off", "d"), Arrival::Store("d".to_owned()));
+        assert_eq!(publish(&mut receipts, "on", 3), Arrival::Duplicate);
+        assert_eq!(publish(&mut receipts, "off", 4), Arrival::Store(append(4)));
         assert!(receipts.release(1));
-        assert_eq!(publish(&mut receipts, "off", "e"), Arrival::Store("e".to_owned()));
+        assert_eq!(publish(&mut receipts, "off", 5), Arrival::Store(append(5)));
     }
 }

@@ -15,6 +15,9 @@ const POSITION_BYTES: usize = 48;
 /// An offset in each of some partitions.
 pub type Positions = BTreeMap<PartitionKey, u64>;
 
+/// A leader epoch for each of some partitions.
+pub type Epochs = BTreeMap<PartitionKey, u64>;
+
 /// A server from one start to its end.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ServerRun {
@@ -83,6 +86,11 @@ pub struct SessionState {
     pub subscriptions: Vec<Subscription>,
     /// The next offset to look at. A partition without one is newer than the filters, and is read from its start.
     pub positions: Positions,
+    /// The leaders from whose logs all its offsets are. A later leader may have given them to other messages. Offsets
+    /// without an epoch cannot be lost: they are at the start of a log, or among its restored messages.
+    pub epochs: Epochs,
+    /// Only such a session gets restored messages. They are older than the filters of any other.
+    pub is_from_backup: bool,
     /// Messages to the client.
     pub window: Window,
     /// Messages from the client.
@@ -121,6 +129,21 @@ impl SessionState {
         self.positions = positions;
     }
 
+    /// The highest offset that it has in each partition.
+    pub fn furthest_offsets(&self) -> Positions {
+        let mut furthest = self.positions.clone();
+        for (key, start) in self.subscriptions.iter().flat_map(|it| &it.starts) {
+            furthest.entry(*key).and_modify(|offset| *offset = *start.max(offset));
+        }
+        furthest
+    }
+
+    /// Forgets what it knows about one partition from this offset on.
+    pub fn cut_at(&mut self, end: LogPlace) {
+        let uncut = |partition| LogPlace { partition, offset: u64::MAX };
+        self.cut_to(|partition| Some(if partition == end.partition { end } else { uncut(partition) }));
+    }
+
     /// Adapts the state to logs that may have become shorter. `end_of` gives the new key and the end of a partition,
     /// or `None` to forget it. New messages will get the offsets after the end, and must not count as delivered.
     pub fn cut_to(&mut self, end_of: impl Fn(PartitionKey) -> Option<LogPlace>) {
@@ -148,7 +171,7 @@ impl SessionState {
             let topic_bytes = if let Some(Source::Retained(topic)) = &message.source { topic.len() } else { 0 };
             size_of::<InFlight>() + size_of_val(&message.terms.subscription_ids[..]) + topic_bytes
         });
-        let positions = (start_count + self.positions.len()) * POSITION_BYTES;
+        let positions = (start_count + self.positions.len() + self.epochs.len()) * POSITION_BYTES;
         self.filter_bytes() + positions + in_flight.sum::<usize>() + self.receipts.memory_bytes()
     }
 }

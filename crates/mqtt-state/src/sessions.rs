@@ -6,6 +6,7 @@ mod stored_session;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use liftbridge_commitlog::Record;
@@ -34,6 +35,10 @@ pub struct DueWill {
 pub struct Sessions {
     table: Table<StoredSession>,
     indexes: Indexes,
+    /// The entry of the index at which the next search for due wills begins.
+    next_will: (Millis, SessionKey),
+    /// The sessions whose clients have tried to connect while their will was due.
+    returning: BTreeSet<SessionKey>,
     now: Millis,
 }
 
@@ -85,6 +90,10 @@ impl Sessions {
         match request {
             SessionRequest::Open(open) => return self.open(open),
             SessionRequest::Save { connection, sequence, state } => self.save(&connection, sequence, state)?,
+            SessionRequest::MayPublish(key, connection) => {
+                let session = self.table.get(&key).filter(|session| session.opened.connection == connection);
+                session.filter(|it| it.connection().is_some() || it.opened.will.is_some()).ok_or(MqttError::Fenced)?;
+            }
             SessionRequest::Close(close) => self.close(close)?,
             SessionRequest::ConnectionsOf(server) => {
                 return Ok(MqttAnswer::Connections(self.indexes.connections_of(&server).collect()));
@@ -121,18 +130,36 @@ impl Sessions {
         }
     }
 
-    /// The wills that are due, of the connections that `is_wanted` takes.
-    pub fn due_wills(&self, is_wanted: impl Fn(&ConnectionId) -> bool) -> impl Iterator<Item = DueWill> {
-        self.indexes.wills.iter().take_while(|(time, _)| *time <= self.now).filter_map(move |(_, key)| {
-            let OpenSession { connection, will, .. } = &self.table.get(key)?.opened;
-            let will = will.as_deref().filter(|_| is_wanted(connection))?;
-            Some(DueWill { connection: connection.clone(), will: will.clone() })
-        })
+    /// Some wills that are due, except those that are `begun`. Each call goes on after the one before, so wills that
+    /// keep failing hold up no others.
+    pub fn next_wills(&mut self, count_max: usize, begun: &BTreeSet<ConnectionId>) -> Vec<DueWill> {
+        let is_due = |(time, _): &&(Millis, SessionKey)| *time <= self.now;
+        let first = std::mem::take(&mut self.next_will);
+        let later = self.indexes.wills.range(&first..).take_while(is_due);
+        let mut due = Vec::new();
+        for entry @ (_, key) in later.chain(self.indexes.wills.range(..&first).take_while(is_due)) {
+            if due.len() == count_max {
+                self.next_will = entry.clone();
+                break;
+            }
+            if let Some(OpenSession { connection, will: Some(will), .. }) = self.table.get(key).map(|it| &it.opened)
+                && !begun.contains(connection)
+            {
+                due.push(DueWill { connection: connection.clone(), will: RoutedMessage::clone(will) });
+            }
+        }
+        due
+    }
+
+    /// Whether the client of a will is back, and cannot connect because of it.
+    pub fn keeps_client_out(&self, due: &DueWill) -> bool {
+        self.returning.contains(&due.will.publisher)
     }
 
     /// Forgets a will that is committed, or that its stream will never take.
     pub fn on_will_done(&mut self, DueWill { connection, will }: &DueWill) {
         if self.table.get(&will.publisher).is_some_and(|session| session.opened.connection == *connection) {
+            self.returning.remove(&will.publisher);
             self.change(&will.publisher, |session, _| session.opened.will = None);
         }
     }
@@ -158,6 +185,7 @@ impl Sessions {
         let before = self.table.get(&open.key);
         // Otherwise a device's "offline" could follow its next "online".
         if before.and_then(StoredSession::will_due_at).is_some_and(|time| time <= self.now) {
+            self.returning.insert(open.key);
             return Err(MqttError::unavailable("the will of the client's last connection is not stored yet"));
         }
         let session = StoredSession::new(open, before.map(|before| before.state.clone()));
@@ -201,14 +229,17 @@ impl Sessions {
     }
 
     fn restore(&mut self, open: OpenSession, mut state: SessionState) -> Result<(), MqttError> {
+        state.is_from_backup = true;
         if self.table.get(&open.key).is_some() {
             self.change(&open.key, |session, now| {
                 state.positions.extend(&session.state.positions);
                 // The next save of its connection would overwrite the positions. So the client has to connect again.
-                if session.connection().is_some() && state.positions != session.state.positions {
+                let is_changed = state.positions != session.state.positions || !session.state.is_from_backup;
+                if session.connection().is_some() && is_changed {
                     session.disconnect(now);
                 }
                 session.state.positions = state.positions;
+                session.state.is_from_backup = true;
             });
         } else {
             let mut session = StoredSession::new(OpenSession { will: None, ..open }, Some(state));

@@ -129,6 +129,11 @@ impl Window {
         self.index_of(id).and_then(|index| self.messages.remove(index));
     }
 
+    /// Whether a message may have to be read again from this partition.
+    pub fn has_message_of(&self, partition: PartitionKey) -> bool {
+        self.messages.iter().any(|it| matches!(it.source, Some(Source::Log(place)) if place.partition == partition))
+    }
+
     fn index_of(&self, id: PacketId) -> Option<usize> {
         self.messages.iter().position(|message| message.packet_id == id)
     }

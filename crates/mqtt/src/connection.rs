@@ -135,8 +135,16 @@ impl Connection {
             self.release_output().await?;
             let deadline = [self.read_deadline(), self.publishes.deadline()].into_iter().flatten().min();
             let takes_packets = self.takes_packets();
+            let reads_ahead = self.reads_ahead();
+            let reading = async {
+                if takes_packets {
+                    return Some(self.input.read().await);
+                }
+                // The end of the connection counts only after the packets that wait.
+                self.input.read_ahead().await.is_ok().then_some(Ok(()))
+            };
             tokio::select! {
-                read = self.input.read(), if takes_packets => read?,
+                Some(read) = reading, if takes_packets || reads_ahead => read?,
                 () = self.output.write(), if self.output.has_released() => {}
                 () = self.publishes.progress() => {}
                 () = self.deliveries.progress() => {}
@@ -172,6 +180,11 @@ impl Connection {
         self.publishes.has_room() && self.output.takes_answers()
     }
 
+    /// A quota holds back messages. If it held back pings too, the client would give up, and its will be published.
+    fn reads_ahead(&self) -> bool {
+        self.publishes.waits_for_quota() && self.output.takes_answers()
+    }
+
     fn has_more_input(&mut self) -> Result<bool, Closed> {
         if !self.takes_packets() {
             return Ok(false);
@@ -205,21 +218,32 @@ impl Connection {
         while began.elapsed() < PACKETS_IN_A_ROW_TIME {
             let bytes = if self.takes_packets() { self.input.next_packet()? } else { None };
             let Some(bytes) = bytes else { break };
-            match decode(self.output.packets.version, bytes)? {
-                Packet::Publish { id, alias, message } => self.on_publish(id, alias, message).await?,
-                Packet::PubRel { id } => self.on_pubrel(id),
-                Packet::PubAck { id, code } => self.on_last_ack(id, code),
-                Packet::PubRec { id, code } => self.on_pubrec(id, code),
-                Packet::PubComp { id } => self.on_last_ack(id, 0),
-                Packet::Subscribe { id, filters } => Box::pin(self.on_subscribe(id, filters)).await?,
-                Packet::Unsubscribe { id, filters } => self.on_unsubscribe(id, filters),
-                Packet::PingReq => self.output.packets.pingresp(),
-                Packet::Disconnect { code, session_expiry_seconds } => {
-                    return Err(self.on_disconnect(code, session_expiry_seconds));
-                }
-            }
+            let packet = decode(self.output.packets.version, bytes)?;
+            self.on_packet(packet).await?;
         }
         self.publishes.hand_over();
+        if self.reads_ahead() {
+            for bytes in self.input.take_overtaking() {
+                self.on_packet(decode(self.output.packets.version, &bytes)?).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn on_packet(&mut self, packet: Packet) -> Result<(), End> {
+        match packet {
+            Packet::Publish { id, alias, message } => self.on_publish(id, alias, message).await?,
+            Packet::PubRel { id } => self.on_pubrel(id),
+            Packet::PubAck { id, code } => self.on_last_ack(id, code),
+            Packet::PubRec { id, code } => self.on_pubrec(id, code),
+            Packet::PubComp { id } => self.on_last_ack(id, 0),
+            Packet::Subscribe { id, filters } => Box::pin(self.on_subscribe(id, filters)).await?,
+            Packet::Unsubscribe { id, filters } => self.on_unsubscribe(id, filters),
+            Packet::PingReq => self.output.packets.pingresp(),
+            Packet::Disconnect { code, session_expiry_seconds } => {
+                return Err(self.on_disconnect(code, session_expiry_seconds));
+            }
+        }
         Ok(())
     }
 

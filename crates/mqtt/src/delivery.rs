@@ -4,8 +4,10 @@
 //! subscribers of each message in the [`router`], and puts the message into their [`mailbox`]. A session whose mailbox
 //! is full, or that was away, is *behind*. Its [`subscriber`] then reads the partition by itself, which is
 //! [`catch_up`], until it can join the tail again. The [`topic_index`] lets it skip the messages of other topics.
+//! [`log_ends`] keeps positions right when a log loses its end.
 
 mod catch_up;
+mod log_ends;
 mod mailbox;
 mod router;
 mod subscriber;

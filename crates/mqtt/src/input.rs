@@ -10,12 +10,15 @@ use liftbridge_pool::{Claim, ReadDeadline};
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::Instant;
 
-use crate::packet::packet_bytes;
+use crate::packet::{may_overtake, packet_bytes};
 use crate::refusal::{Reason, Refusal};
 
 const READ_BYTES: usize = 16 * 1024;
 /// The largest packet before the login.
 const CONNECT_BYTES_MAX: usize = 64 * 1024;
+
+/// How much is read while the next packet has to wait.
+const READ_AHEAD_BYTES_MAX: usize = 64 * 1024;
 
 /// The client has closed the connection, or it is broken.
 #[derive(Debug)]
@@ -26,6 +29,8 @@ pub(crate) struct Input {
     buffer: Vec<u8>,
     /// Where the next packet begins.
     start: usize,
+    /// So many bytes from there on have no packet that may overtake.
+    searched_bytes: usize,
     pub(crate) claim: Claim,
     pub(crate) packet_bytes_max: usize,
     request_time: Duration,
@@ -41,6 +46,7 @@ impl Input {
             socket: Box::pin(socket),
             buffer: Vec::new(),
             start: 0,
+            searched_bytes: 0,
             claim,
             packet_bytes_max: CONNECT_BYTES_MAX,
             request_time,
@@ -54,6 +60,7 @@ impl Input {
         let Some(bytes) = self.whole_packet_bytes()? else { return Ok(None) };
         self.deadline = None;
         self.start += bytes;
+        self.searched_bytes = self.searched_bytes.saturating_sub(bytes);
         Ok(Some(&self.buffer[self.start - bytes..self.start]))
     }
 
@@ -77,6 +84,40 @@ impl Input {
         }
         self.claim.grow_until_complete(self.buffer.len() + READ_BYTES).await;
         poll_fn(|context| self.poll_read(context)).await
+    }
+
+    /// Waits for more bytes although packets are waiting. It never ends if there are too many. Cancel safe.
+    pub(crate) async fn read_ahead(&mut self) -> Result<(), Closed> {
+        let unread_bytes = self.buffer.len() - self.start;
+        if unread_bytes >= READ_AHEAD_BYTES_MAX {
+            return std::future::pending().await;
+        }
+        self.buffer.drain(..std::mem::take(&mut self.start));
+        if !self.claim.try_resize(unread_bytes + READ_BYTES) {
+            return std::future::pending().await;
+        }
+        poll_fn(|context| self.poll_read(context)).await
+    }
+
+    /// Takes the pings and acks out of the packets that have arrived.
+    pub(crate) fn take_overtaking(&mut self) -> Vec<Vec<u8>> {
+        let mut overtaking = Vec::new();
+        let mut kept_end = self.start + self.searched_bytes;
+        let mut next = kept_end;
+        while let Ok(Some(bytes)) = packet_bytes(&self.buffer[next..])
+            && let Some(packet) = self.buffer.get(next..next + bytes)
+        {
+            if may_overtake(packet) {
+                overtaking.push(packet.to_vec());
+            } else {
+                self.buffer.copy_within(next..next + bytes, kept_end);
+                kept_end += bytes;
+            }
+            next += bytes;
+        }
+        self.buffer.drain(kept_end..next);
+        self.searched_bytes = kept_end - self.start;
+        overtaking
     }
 
     /// Reads until the client closes. Closing a socket with unread bytes could destroy our last packets.

@@ -9,6 +9,7 @@ mod tests;
 use liftbridge_mqtt_state::{PacketId, SubscriptionOptions, TopicMessage};
 
 pub use crate::refusal::Refusal;
+pub(crate) use decode::may_overtake;
 pub use decode::{decode, decode_connect, packet_bytes, version_of};
 pub(crate) use encode::{Accepted, Ack, Attempt, Encoder, Outgoing};
 

@@ -12073,7 +12073,7 @@ pub struct FetchRequest {
     #[prost(oneof = "fetch_request::Start", tags = "4, 5, 6, 7")]
     pub start: ::core::option::Option<fetch_request::Start>,
     /// Absent: only find the offset of the start.
-    #[prost(oneof = "fetch_request::Goal", tags = "8, 9")]
+    #[prost(oneof = "fetch_request::Goal", tags = "8, 9, 12")]
     pub goal: ::core::option::Option<fetch_request::Goal>,
 }
 /// Nested message and enum types in `FetchRequest`.
@@ -12100,6 +12100,9 @@ pub mod fetch_request {
         /// Wait at most this many milliseconds until something is committed at or after the start.
         #[prost(uint32, tag = "9")]
         WaitMillis(u32),
+        /// Find where the messages of later leader epochs than this one begin. Needs feature level 22.
+        #[prost(uint64, tag = "12")]
+        EndOfEpoch(u64),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -12119,6 +12122,9 @@ pub struct FetchAnswer {
     pub high_watermark: u64,
     #[prost(message, repeated, tag = "6")]
     pub records: ::prost::alloc::vec::Vec<FetchedRecord>,
+    /// The epoch of the leader. Absent if it has changed during the read, or if the leader has an older release.
+    #[prost(uint64, optional, tag = "7")]
+    pub leader_epoch: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FetchedRecord {

@@ -1,20 +1,17 @@
 //! Opens, saves and closes the session of a connection.
 
-use std::time::Duration;
-
 use liftbridge_auth::Authorized;
 use liftbridge_mqtt_state::{
-    CloseSession, ConnectionId, Eviction, MqttAnswer, MqttCall, MqttError, OpenSession, SessionRequest, SessionState,
-    TopicStreams, WillChoice,
+    CloseSession, ConnectionId, Eviction, MqttAnswer, MqttCall, MqttError, OpenSession, SessionKey, SessionRequest,
+    SessionState, TopicStreams, WillChoice,
 };
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::tables::{with_retries, wrong_answer};
 use crate::broker::{Broker, MqttCalls};
+use crate::mqtt_connections::EVICTION_TIMEOUT;
 
-/// How long an earlier connection may take to save its session. Then the stored state counts.
-const EVICTION_TIMEOUT: Duration = Duration::from_secs(1);
 /// How many other connections with the same client id one CONNECT evicts before it gives up.
 const EVICTIONS_MAX: usize = 8;
 
@@ -34,6 +31,8 @@ pub struct HeldSession {
     connection: ConnectionId,
     partition: u32,
     save_count: u64,
+    /// When it last asked the cluster, and had the session.
+    confirmed_at: Instant,
     eviction: watch::Receiver<Option<Eviction>>,
 }
 
@@ -59,7 +58,14 @@ impl MqttCalls<'_> {
         open.owner = client.owner().cloned();
         open.connection = ConnectionId { server: self.this_server(), number };
         let connection = open.connection.clone();
-        let held = HeldSession { broker: self.broker.clone(), connection, partition, save_count: 0, eviction };
+        let held = HeldSession {
+            broker: self.broker.clone(),
+            connection,
+            partition,
+            save_count: 0,
+            confirmed_at: Instant::now(),
+            eviction,
+        };
         for _ in 0..EVICTIONS_MAX {
             match self.ask_sessions(partition, SessionRequest::Open(open.clone())).await? {
                 MqttAnswer::Opened(resumed) => {
@@ -92,6 +98,21 @@ impl HeldSession {
     pub fn evicted(&self) -> impl Future<Output = Eviction> + Send + use<> {
         let mut eviction = self.eviction.clone();
         async move { eviction.wait_for(Option::is_some).await.ok().and_then(|it| *it).unwrap_or(Eviction::CutOff) }
+    }
+
+    /// Call it before each publish. While the server was frozen, the client may have gone on at another one. The
+    /// messages that it has left in this socket must not follow its newer ones.
+    ///
+    /// # Errors
+    /// When the connection has lost its session, or may have.
+    pub async fn check_may_publish(&mut self, key: &SessionKey) -> Result<(), MqttError> {
+        let now = Instant::now();
+        let is_cut_off = *self.eviction.borrow() == Some(Eviction::CutOff);
+        if is_cut_off || self.broker.node.mqtt_connections.pauses.read().has_any_since(self.confirmed_at, now) {
+            with_retries(|| self.broker.mqtt().check_may_publish(key.clone(), self.connection.clone())).await?;
+            self.confirmed_at = now;
+        }
+        Ok(())
     }
 
     /// Stores the state. Of several saves, the one that was made last counts, in whichever order they run.

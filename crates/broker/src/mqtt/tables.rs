@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
+use futures_util::future::{BoxFuture, try_join_all};
 use liftbridge_coordinator::{CoordinatorError, Shard};
 use liftbridge_metadata_raft::MQTT_LEVEL;
-use liftbridge_mqtt_state::{MqttAnswer, MqttCall, MqttError, RetainedRequest, ServerRun, SessionRequest, Sessions};
+use liftbridge_mqtt_state::{
+    ConnectionId, MqttAnswer, MqttCall, MqttError, RetainedRequest, ServerRun, SessionKey, SessionRequest, Sessions,
+};
 use liftbridge_types::internal_streams::{InternalStream, MQTT_RETAINED, MQTT_SESSIONS};
 use liftbridge_types::{BrokerId, PartitionId};
 use tokio::time::{Instant, sleep};
@@ -40,7 +42,7 @@ fn unavailable(table: InternalStream, error: &CoordinatorError) -> MqttError {
     MqttError::unavailable(format_args!("`{}` is not available: {error}", table.name))
 }
 
-impl MqttCalls<'_> {
+impl<'a> MqttCalls<'a> {
     /// Creates both tables, unless they exist. They hold messages, so they are encrypted if that is possible.
     pub(crate) async fn make_tables(self) -> Result<(), MqttError> {
         self.broker.check_level(MQTT_LEVEL).map_err(MqttError::unavailable)?;
@@ -80,7 +82,7 @@ impl MqttCalls<'_> {
         };
         let server = match &call {
             MqttCall::Sessions(partition, _) => leader_of(MQTT_SESSIONS, *partition)?,
-            MqttCall::Retained(_) => leader_of(MQTT_RETAINED, 0)?,
+            MqttCall::Retained(_) | MqttCall::Retain(..) => leader_of(MQTT_RETAINED, 0)?,
             MqttCall::Evict(connection, _) => BrokerId::new(&connection.server.id).map_err(MqttError::unavailable)?,
         };
         self.node.member.ask(&server, call).await.map_err(MqttError::unavailable)?
@@ -98,11 +100,10 @@ impl MqttCalls<'_> {
                 let answer = async { self.sessions_here(partition).await?.with(|it| it.handle(*request)).await };
                 answer.await.map_err(|error| unavailable(MQTT_SESSIONS, &error))?
             }
-            MqttCall::Retained(request) => {
-                let runtime = &self.node.coordinators.mqtt_retained;
-                let shard = self.broker.own_streams().kept(runtime, MQTT_RETAINED, PartitionId::default());
-                let answer = async { shard.await?.with(|it| it.handle(*request)).await };
-                answer.await.map_err(|error| unavailable(MQTT_RETAINED, &error))?
+            MqttCall::Retained(request) => self.answer_retained(*request).await,
+            MqttCall::Retain(connection, message) => {
+                self.check_may_publish(message.publisher.clone(), connection).await?;
+                self.answer_retained(RetainedRequest::Put(*message)).await
             }
             MqttCall::Evict(connection, reason) => {
                 if connection.server == self.this_server()
@@ -113,6 +114,23 @@ impl MqttCalls<'_> {
                 Ok(MqttAnswer::Done)
             }
         }
+    }
+
+    async fn answer_retained(self, request: RetainedRequest) -> Result<MqttAnswer, MqttError> {
+        let runtime = &self.node.coordinators.mqtt_retained;
+        let shard = self.broker.own_streams().kept(runtime, MQTT_RETAINED, PartitionId::default());
+        let answer = async { shard.await?.with(|it| it.handle(request)).await };
+        answer.await.map_err(|error| unavailable(MQTT_RETAINED, &error))?
+    }
+
+    /// It is boxed because the answer to one call makes this one.
+    pub(super) fn check_may_publish(
+        self,
+        key: SessionKey,
+        connection: ConnectionId,
+    ) -> BoxFuture<'a, Result<(), MqttError>> {
+        let call = MqttCall::Sessions(key.partition(), Box::new(SessionRequest::MayPublish(key, connection)));
+        Box::pin(async move { self.ask_once(call).await.map(drop) })
     }
 
     pub(super) async fn sessions_here(self, partition: PartitionId) -> Result<Arc<Shard<Sessions>>, CoordinatorError> {

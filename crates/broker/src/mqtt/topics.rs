@@ -6,7 +6,8 @@ use bytes::Bytes;
 use liftbridge_auth::Authorized;
 use liftbridge_metadata_raft::{CreateStream, LogIndex, ReplicaCount};
 use liftbridge_mqtt_state::{
-    Filter, MqttAnswer, MqttError, RetainedPage, RetainedRequest, RoutedMessage, TopicStreams,
+    ConnectionId, Filter, MqttAnswer, MqttCall, MqttError, PartitionKey, RetainedPage, RetainedRequest, RoutedMessage,
+    TopicStreams,
 };
 use liftbridge_partition::{Classified, ErrorKind, Publish, PublishError};
 use liftbridge_types::internal_streams::{MQTT_RETAINED, MQTT_SESSIONS};
@@ -15,12 +16,12 @@ use liftbridge_types::{
 };
 use thiserror::Error;
 
-use super::tables::wrong_answer;
+use super::tables::{with_retries, wrong_answer};
 use crate::broker::MqttCalls;
 use crate::changes::REPLICAS_DEFAULT;
 use crate::own_streams::make_own_stream;
 use crate::schemas::SchemaChecker;
-use crate::streams::is_half_restored;
+use crate::streams::Inflow;
 
 /// For how long the default stream recognises a message with QoS 2 that a crash has interrupted.
 const DUPLICATE_WINDOW: Duration = Duration::from_hours(1);
@@ -34,8 +35,19 @@ pub struct TopicStream {
     pub id: StreamId,
     /// The number of its partitions.
     pub partition_count: u32,
-    /// Whether its restore has not ended.
-    pub is_being_restored: bool,
+    /// Where its new messages come from.
+    pub source: MessageSource,
+}
+
+/// Where the new messages of a stream come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MessageSource {
+    /// From clients or links.
+    Publishers,
+    /// From a restore that has not ended.
+    Restore,
+    /// From the archive of another cluster, which it follows.
+    Mount,
 }
 
 /// Why a message for a topic is not stored.
@@ -83,10 +95,24 @@ impl MqttCalls<'_> {
         let described = all.iter().map(|stream| TopicStream {
             name: stream.name.clone(),
             id: stream.id,
-            is_being_restored: self.broker.agreed(stream.name.as_str()).is_some_and(|it| is_half_restored(&it)),
+            source: match self
+                .broker
+                .agreed(stream.name.as_str())
+                .and_then(|it| Inflow::of(&it.overrides.topic_configs))
+            {
+                Some(Inflow::Restore | Inflow::Copy) => MessageSource::Restore,
+                Some(Inflow::Mount(..)) => MessageSource::Mount,
+                _ => MessageSource::Publishers,
+            },
             partition_count: stream.partitions.len().try_into().unwrap_or(u32::MAX),
         });
         described.collect()
+    }
+
+    /// The leader epoch of a partition, as far as this server knows.
+    pub fn leader_epoch(self, key: PartitionKey) -> Option<u64> {
+        let stream = self.node.replicas.streams.get_by_id(StreamId::new(key.stream))?;
+        Some(stream.partitions.get(key.partition as usize)?.leader_epoch().get())
     }
 
     pub(super) async fn make_default_stream(self, streams: &TopicStreams) -> Result<(), MqttError> {
@@ -118,13 +144,32 @@ impl MqttCalls<'_> {
         Ok(())
     }
 
-    /// The request that stores a message of a topic. The topic chooses the partition, as a key does in every client.
-    pub fn route(self, streams: &TopicStreams, topic: &str, message: Message) -> Publish {
-        let Some(stream) = streams.find(topic, |name| self.node.replicas.streams.get(name)) else {
-            return Publish::new(streams.default.as_str().into(), 0, message, AckPolicy::All);
-        };
-        let partition = crc32fast::hash(topic.as_bytes()) as usize % stream.partitions.len().max(1);
-        Publish::new(stream.name.as_str().into(), partition.try_into().unwrap_or(0), message, AckPolicy::All)
+    /// The partition for new messages of a topic. The topic chooses it, as a key does in every client.
+    pub fn partition_of(self, streams: &TopicStreams, topic: &str) -> Option<PartitionKey> {
+        let stream = streams.find(topic, |name| self.node.replicas.streams.get(name))?;
+        let partition_count = u32::try_from(stream.partitions.len()).ok()?;
+        Some(PartitionKey {
+            stream: stream.id.get(),
+            partition: crc32fast::hash(topic.as_bytes()).checked_rem(partition_count)?,
+        })
+    }
+
+    /// The request that stores a message of a topic. It goes to the partition of an `earlier` attempt, if that exists.
+    pub fn route(
+        self,
+        streams: &TopicStreams,
+        topic: &str,
+        earlier: Option<PartitionKey>,
+        message: Message,
+    ) -> Publish {
+        let with_stream =
+            |key: PartitionKey| Some((self.node.replicas.streams.get_by_id(StreamId::new(key.stream))?, key));
+        match earlier.and_then(with_stream).or_else(|| with_stream(self.partition_of(streams, topic)?)) {
+            Some((stream, key)) => {
+                Publish::new(stream.name.as_str().into(), key.partition.cast_signed(), message, AckPolicy::All)
+            }
+            None => Publish::new(streams.default.as_str().into(), 0, message, AckPolicy::All),
+        }
     }
 
     /// Checks a will or a retained message, which gets into a table before its stream sees it.
@@ -152,11 +197,17 @@ impl MqttCalls<'_> {
     ///
     /// # Errors
     /// See [`TopicError`].
-    pub async fn retain(self, request: &Authorized<Publish>, message: RoutedMessage) -> Result<(), TopicError> {
+    pub async fn retain(
+        self,
+        request: &Authorized<Publish>,
+        connection: &ConnectionId,
+        message: RoutedMessage,
+    ) -> Result<(), TopicError> {
         let publish = request.request();
         self.broker.publishing().asked_target(&publish.stream, publish.partition)?.admits_message(publish)?;
         self.check_for_table(request).await?;
-        self.ask_retained(RetainedRequest::Put(message)).await?;
+        let call = MqttCall::Retain(connection.clone(), Box::new(message));
+        with_retries(|| self.ask_once(call.clone())).await?;
         Ok(())
     }
 

@@ -8,13 +8,13 @@ use futures_util::future::join_all;
 use liftbridge_auth::Authorized;
 use liftbridge_coordinator::{CoordinatorError, Shard};
 use liftbridge_mqtt_state::{
-    ConnectionId, DueWill, Eviction, MqttAnswer, RoutedMessage, SessionRequest, Sessions, subject_of,
+    ConnectionId, DueWill, Eviction, MqttAnswer, MqttError, RoutedMessage, SessionRequest, Sessions, subject_of,
 };
 use liftbridge_partition::{PublishError, PublishReply};
 use liftbridge_types::PartitionId;
 use liftbridge_types::internal_streams::MQTT_SESSIONS;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::topics::TopicError;
 use crate::broker::{Broker, MqttCalls};
@@ -34,6 +34,7 @@ pub(crate) async fn maintain_sessions(node: Weak<Node>) {
     let mut comparing = JoinSet::new();
     for tick in 1.. {
         let Some(broker) = Node::after(&node, TICK).await.map(Broker::of) else { return };
+        broker.node.mqtt_connections.pauses.write().on_tick(Instant::now());
         if !broker.mqtt().has_tables() {
             continue;
         }
@@ -76,8 +77,12 @@ async fn publish_wills(node: Weak<Node>, shard: Arc<Shard<Sessions>>) {
 }
 
 /// An operator makes a stream read-only for a while. A mirror, which has another error, stays so.
+fn is_read_only(error: &TopicError) -> bool {
+    matches!(error, TopicError::Stream(PublishError::Readonly { .. }))
+}
+
 fn is_transient(error: &TopicError) -> bool {
-    error.kind().passes() || matches!(error, TopicError::Stream(PublishError::Readonly { .. }))
+    error.kind().passes() || is_read_only(error)
 }
 
 impl MqttCalls<'_> {
@@ -90,16 +95,20 @@ impl MqttCalls<'_> {
         lost.retain(|server| self.is_lost(server));
         let due = shard.with(|sessions| {
             lost.iter().for_each(|server| sessions.on_server_lost(server));
-            sessions.due_wills(|it| !begun.contains(it)).take(WILLS_AT_ONCE_MAX - begun.len()).collect()
+            sessions.next_wills(WILLS_AT_ONCE_MAX - begun.len(), begun)
         });
         due.await
     }
 
     /// A will that is not marked as done here is due again in the next round.
     async fn settle_will(self, shard: &Shard<Sessions>, due: &DueWill) {
-        match self.publish_will(due).await {
+        let result = self.publish_will(due).await;
+        // A stream can be read-only for days. An earlier attempt may still commit, but ahead of the next "online".
+        let makes_way = result.as_ref().is_err_and(is_read_only)
+            && matches!(shard.apply(|sessions| sessions.keeps_client_out(due)).await, Ok((true, _)));
+        match result {
             Ok(()) => {}
-            Err(error) if is_transient(&error) => {
+            Err(error) if is_transient(&error) && !makes_way => {
                 tracing::debug!(client_id = due.will.publisher.client_id, %error, "the will of an MQTT client waits");
                 return sleep(TICK).await;
             }
@@ -115,11 +124,14 @@ impl MqttCalls<'_> {
         let RoutedMessage { message, streams, publisher, .. } = will;
         let stored = message.to_stored(publisher, Some(&format!("{connection}-will")));
         // The listener has checked the client's right at its CONNECT.
-        let request = Authorized::internal(self.route(streams, &message.topic, stored));
+        let request = Authorized::internal(self.route(streams, &message.topic, None, stored));
         // Present subscribers get the will even if the table has no room for it.
-        let retained = if message.retain { self.retain(&request, will.clone()).await } else { Ok(()) };
-        if retained.as_ref().is_err_and(is_transient) {
-            return retained;
+        let retained = if message.retain { self.retain(&request, connection, will.clone()).await } else { Ok(()) };
+        match &retained {
+            // Another leader has dealt with this will.
+            Err(TopicError::Table(MqttError::Fenced)) => return Ok(()),
+            Err(error) if is_transient(error) => return retained,
+            _ => {}
         }
         let (reply, outcome) = PublishReply::one();
         self.broker.publishing().publish(request, reply).await;

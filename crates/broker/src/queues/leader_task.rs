@@ -22,8 +22,6 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const TICK: Duration = Duration::from_millis(500);
 /// The pause after a failed load or write.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// How long a load waits for the archive. Its download goes on, so the next load gets further.
-const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The shortest and the longest time between two reconciliations of the partitions.
 const RECONCILE_PAUSE_MIN: Duration = Duration::from_millis(10);
 const RECONCILE_PAUSE_MAX: Duration = Duration::from_secs(2);
@@ -236,21 +234,9 @@ impl QueueCalls<'_> {
             return Ok(log_end);
         }
 
-        let end = match reader.replica.end_of_epoch(epoch).await {
-            Ok((Some(_), end)) => return Ok(end),
-            Ok((None, first_in_files)) => first_in_files.min(head.next_offset),
-            // Damage stays, and must not stop the queue before its messages reach it.
-            Err(liftbridge_partition::ReadFailure::Damaged(_)) => return Ok(log_end),
-            Err(error) => return Err(QueueError::unavailable(error)),
-        };
-
-        // The files have only later epochs, so this one may end in the archive.
-        let Some(pointer) = reader.replica.published_state().archived().filter(|it| end <= it.end) else {
-            return Ok(end);
-        };
-        let search = self.node.replicas.archive.archives().end_of_epoch(&pointer, epoch, end);
-        let found = timeout(ARCHIVE_TIMEOUT, search).await;
-        found.map_err(|_| QueueError::unavailable("the archive does not answer"))?.map_err(QueueError::unavailable)
+        let end = self.broker.reading().end_of_epoch(&reader.replica, epoch, head.next_offset).await;
+        // Damage stays, and must not stop the queue before its messages reach it.
+        Ok(end.map_err(QueueError::unavailable)?.unwrap_or(log_end))
     }
 }
 

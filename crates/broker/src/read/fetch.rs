@@ -4,10 +4,14 @@
 //! Only the leader answers, so a client finds every message that was acknowledged to it under `ALL`. No call stays open
 //! with data in it, so a slow client holds up nothing on the link between servers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::{Authorized, Owner};
-use liftbridge_partition::{GoOn, PublishError, ReadClient, StopPosition, Subscription, SubscriptionEnd, record_bytes};
+use liftbridge_partition::{
+    GoOn, Partition, PublishError, ReadClient, StopPosition, Subscription, SubscriptionEnd, record_bytes,
+};
+use liftbridge_types::LeaderEpoch;
 
 use crate::broker::ReadCalls;
 use crate::peers::calls::ForLeader;
@@ -99,13 +103,14 @@ impl ReadCalls<'_> {
             read_isr_replica: false,
             group: None,
         };
-        let is_known = || self.node.replicas.streams.get_with_id(&stream, stream_id).is_some();
+        let epoch_now =
+            || Some(self.node.replicas.streams.get_with_id(&stream, stream_id)?.partition(partition)?.leader_epoch());
         let unknown = || FetchError::unavailable(&"its leader does not have this stream");
-        is_known().then_some(()).ok_or_else(unknown)?;
+        let leader_epoch = epoch_now().ok_or_else(unknown)?;
         let subscribed = self.subscribe_for(owner, subscribe).await;
         let mut subscription = subscribed.map_err(|error| FetchError::unavailable(&error))?;
         // The stream may have been deleted and created again meanwhile.
-        is_known().then_some(()).ok_or_else(unknown)?;
+        epoch_now().ok_or_else(unknown)?;
         let reader = subscription.reader();
         let seen = reader.partition().published_state().seen();
         // Its readers take what they do not find for absent.
@@ -123,7 +128,7 @@ impl ReadCalls<'_> {
         reader.partition().pass_blocks(start, ReadClient::Unnamed);
         let mut fetched = Fetched { start, next: start, ..Fetched::default() };
         let done = match goal {
-            FetchGoal::Position => Ok(()),
+            FetchGoal::Position | FetchGoal::EndOfEpoch(_) => Ok(()),
             FetchGoal::Records => read(reader, &mut fetched, RECORDS_TARGET).await,
             FetchGoal::Few(count) => read_few(reader, &mut fetched, (count as usize).clamp(1, RECORDS_TARGET)).await,
             FetchGoal::Wait(wait) => {
@@ -131,7 +136,29 @@ impl ReadCalls<'_> {
             }
         };
         fetched.high_watermark = reader.readable_end();
-        done.map(|()| fetched).map_err(|end| FetchError::unavailable(&end))
+        done.map_err(|end| FetchError::unavailable(&end))?;
+        if let FetchGoal::EndOfEpoch(epoch) = goal {
+            fetched.high_watermark = fetched.high_watermark.max(seen.led_from);
+            fetched.next = seen.log_end;
+            if epoch < leader_epoch {
+                self.find_end_of_epoch(reader.partition(), epoch, &mut fetched).await?;
+            }
+        }
+        fetched.leader_epoch = epoch_now().filter(|now| *now == leader_epoch);
+        Ok(fetched)
+    }
+
+    async fn find_end_of_epoch(
+        self,
+        replica: &Arc<Partition>,
+        epoch: LeaderEpoch,
+        fetched: &mut Fetched,
+    ) -> Result<(), FetchError> {
+        match self.end_of_epoch(replica, epoch, fetched.start).await? {
+            Some(end) => fetched.next = end,
+            None => fetched.is_damaged = true,
+        }
+        Ok(())
     }
 }
 

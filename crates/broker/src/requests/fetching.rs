@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use liftbridge_commitlog::Record;
 use liftbridge_partition::{Isolation, StartPosition};
-use liftbridge_types::{Offset, PartitionId, StreamId, StreamName, Subject, Timestamp};
+use liftbridge_types::{LeaderEpoch, Offset, PartitionId, StreamId, StreamName, Subject, Timestamp};
 use thiserror::Error;
 
 /// What a server needs to know of a stream to choose partitions for a client.
@@ -63,6 +63,10 @@ pub enum FetchGoal {
     Few(u32),
     /// Wait at most this long until something is committed at or after the start, and has come from the archive.
     Wait(Duration),
+    /// Find out whether the messages before the start are still those that the leader of this epoch has given. The
+    /// answer's `next` is the offset up to which they are, unless it says that damage hides that. Its high watermark
+    /// includes all that an earlier leader may have committed.
+    EndOfEpoch(LeaderEpoch),
 }
 
 /// The answer to a [`Fetch`].
@@ -78,6 +82,8 @@ pub struct Fetched {
     pub is_damaged: bool,
     /// Everything before this offset is committed.
     pub high_watermark: Offset,
+    /// The epoch of the leader. `None` if it has changed during the read, or if the leader has an older release.
+    pub leader_epoch: Option<LeaderEpoch>,
 }
 
 /// A stream or a partition cannot be read.

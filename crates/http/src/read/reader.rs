@@ -276,7 +276,7 @@ impl Reader {
         if self.whole_read.is_none() {
             keep_few(&mut fetched);
         }
-        let Fetched { start, records, next, is_damaged, high_watermark } = fetched;
+        let Fetched { start, records, next, is_damaged, high_watermark, .. } = fetched;
         let asked = self.position.offsets[index];
         let gap = |from: Offset, to: Offset, reason, next| {
             (from < to).then_some((index, Item::Gap(Gap { from, to, reason }), next))

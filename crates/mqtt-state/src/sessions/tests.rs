@@ -1,7 +1,8 @@
 use super::*;
 use crate::table::testing::reloaded;
 use crate::{
-    DeliveryTerms, LogPlace, PartitionKey, Qos, Source, Subscription, SubscriptionOptions, TopicMessage, TopicStreams,
+    Append, DeliveryTerms, LogPlace, PartitionKey, Qos, Source, Subscription, SubscriptionOptions, TopicMessage,
+    TopicStreams,
 };
 
 fn connection(number: u64) -> ConnectionId {
@@ -29,8 +30,8 @@ fn close(number: u64, expiry_seconds: u32) -> CloseSession {
     CloseSession { connection: connection(number), state: state(0), expiry_seconds, will: WillChoice::Discard }
 }
 
-fn due(sessions: &Sessions) -> Vec<DueWill> {
-    sessions.due_wills(|_| true).collect()
+fn due(sessions: &mut Sessions) -> Vec<DueWill> {
+    sessions.next_wills(1, &BTreeSet::new())
 }
 
 #[test]
@@ -39,17 +40,22 @@ fn a_record_keeps_its_bytes() {
     let options =
         SubscriptionOptions { qos: Qos::ExactlyOnce, no_local: true, retain_as_published: false, id: Some(9) };
     let filter = "#".to_owned().try_into().unwrap();
-    let mut state = SessionState { positions: [(partition, 5)].into(), ..state(8) };
+    let mut state = SessionState { positions: [(partition, 5)].into(), epochs: [(partition, 10)].into(), ..state(8) };
     state.subscriptions.push(Subscription { filter, options, starts: [(partition, 6)].into(), retained_after: None });
     state.window.push(2, Source::Log(LogPlace { partition, offset: 4 }), DeliveryTerms::default());
-    state.receipts.on_publish(3, &TopicMessage::default(), "i".to_owned());
+    state.receipts.on_publish(
+        3,
+        &TopicMessage::default(),
+        Append { message_id: "i".to_owned(), partition: Some(partition) },
+    );
 
     let parts: [&[u8]; _] = [
         b"\x01\0\x01c\0\x01a\x02\x01\0\0\x3c\0\0",        // the version and the request
         b"\x01\x01#\x02\x01\0\x01\x09\x01\x07\x03\x06\0", // subscriptions
         b"\x01\x07\x03\x05",                              // positions
+        b"\x01\x07\x03\x0a\0",                            // epochs, and whether it is from a backup
         b"\x01\x02\x01\0\x07\x03\x04\0\0\0\x02",          // the window
-        b"\x01\x03\0\x01\x01i",                           // receipts
+        b"\x01\x03\0\x01\x01i\x01\x07\x03",               // receipts
         b"\x08\0\0\x01\0\0",
     ];
     assert_eq!(crate::encode(&StoredSession::new(request(1), Some(state))), parts.concat());
@@ -70,6 +76,8 @@ fn only_the_newest_save_of_the_newest_connection_counts() {
     assert_eq!(sessions.open(takeover), Ok(MqttAnswer::Opened(Some(Box::new(state(2))))));
     assert_eq!(sessions.save(&connection(1), 3, state(3)), Err(MqttError::Fenced));
     assert_eq!(sessions.close(close(1, 0)), Err(MqttError::Fenced));
+    let may_publish = |number| sessions.handle(SessionRequest::MayPublish(request(1).key, connection(number)));
+    assert_eq!([1, 2].map(may_publish), [Err(MqttError::Fenced), Ok(MqttAnswer::Done)]);
 }
 
 #[test]
@@ -79,7 +87,10 @@ fn a_due_will_comes_before_the_next_connection_even_if_the_next_clock_is_behind(
     sessions.on_server_lost(&connection(1).server);
     let mut sessions = reloaded(&mut sessions, 1000);
     assert!(matches!(sessions.open(request(2)), Err(MqttError::Unavailable(_))));
-    sessions.on_will_done(&due(&sessions)[0]);
+    let will = due(&mut sessions).remove(0);
+    assert!(sessions.keeps_client_out(&will));
+    sessions.on_will_done(&will);
+    assert!(!sessions.keeps_client_out(&will));
     assert!(matches!(sessions.open(request(2)), Ok(MqttAnswer::Opened(Some(_)))));
 }
 
@@ -87,23 +98,23 @@ fn a_due_will_comes_before_the_next_connection_even_if_the_next_clock_is_behind(
 fn a_delayed_will_is_due_only_if_its_session_ends_or_its_client_stays_away() {
     let mut sessions = with_will(100);
     sessions.abandon(&connection(1));
-    assert!(due(&reloaded(&mut sessions, 59_999)).is_empty());
-    assert_eq!(due(&reloaded(&mut sessions, 60_000)).len(), 1);
+    assert!(due(&mut reloaded(&mut sessions, 59_999)).is_empty());
+    assert_eq!(due(&mut reloaded(&mut sessions, 60_000)).len(), 1);
 
     let mut cleaned = reloaded(&mut sessions, 0);
     cleaned.open(OpenSession { clean_start: true, ..request(2) }).unwrap_err();
-    assert_eq!(due(&cleaned).len(), 1);
+    assert_eq!(due(&mut cleaned).len(), 1);
 
     sessions.open(request(2)).unwrap();
     sessions.pass_time(200_000);
-    assert!(due(&sessions).is_empty());
+    assert!(due(&mut sessions).is_empty());
 }
 
 #[test]
 fn a_normal_disconnect_discards_the_will_and_the_session_expires() {
     let mut sessions = with_will(0);
     sessions.close(close(1, 5)).unwrap();
-    assert!(due(&sessions).is_empty());
+    assert!(due(&mut sessions).is_empty());
     assert_eq!(sessions.deadline(), Some(5000));
     sessions.pass_time(5000);
     assert_eq!(sessions.table_use().share.used, 0);
@@ -119,4 +130,14 @@ fn clients_that_come_and_go_use_the_same_key_of_the_log() {
     }
     assert!(sessions.servers().is_empty());
     assert!(sessions.effects().records.iter().all(|record| record.key.as_deref() == Some(&[0; 4])));
+}
+
+#[test]
+fn a_will_that_keeps_failing_holds_up_no_other() {
+    let mut sessions = with_will(0);
+    let will = sessions.all().next().unwrap().opened.will.clone();
+    let key = SessionKey { user: None, client_id: "other".to_owned() };
+    sessions.open(OpenSession { key, will, ..request(2) }).unwrap();
+    sessions.on_server_lost(&connection(1).server);
+    assert_eq!([(); 3].map(|()| due(&mut sessions)[0].connection.number), [1, 2, 1]);
 }

@@ -54,11 +54,11 @@ impl Connection {
             // A client that has given up waiting must not take the session from its own next connection.
             let given_up = async {
                 sleep(USUAL_OPEN_TIME).await;
-                input.read().await
+                while input.read_ahead().await.is_ok() {}
             };
             tokio::select! {
                 welcomed = opening => Ok(welcomed?),
-                Err(_) = given_up => Err(End::ByClient),
+                () = given_up => Err(End::ByClient),
             }
         };
         match welcomed.await {
@@ -87,13 +87,14 @@ impl Connection {
         input.packet_bytes_max = context.broker.message_bytes_max();
         input.heard_at = Instant::now();
         output.claim = gate_session.claim_for_deliveries();
-        let filters = state.subscriptions.iter().map(|it| it.filter.clone()).filter(|it| !it.is_shared()).collect();
-        let claim = gate_session.claim_for_deliveries();
-        let subscriber = Subscriber::new(&context.router, caller.clone(), claim, filters, state.positions.clone());
+        let mut subscriber =
+            Subscriber::new(&context.router, caller.clone(), gate_session.claim_for_deliveries(), &state);
+        let ends = subscriber.known_ends().await;
+        ends.changed_from.into_iter().for_each(|end| state.cut_at(end));
         let keep_alive = Duration::from_secs(connect.keep_alive_seconds.into());
         let expiry_seconds = context.granted_expiry(connect.session_expiry_seconds);
         let mut connection = Box::new(Self {
-            deliveries: Deliveries::new(&caller, connect.receive_max, subscriber.known_ends().await),
+            deliveries: Deliveries::new(&caller, connect.receive_max, ends.committed),
             publishes: Publishes::new(&context.broker, &caller, gate_session.claim()),
             context: Arc::clone(context),
             silence_max: (!keep_alive.is_zero()).then(|| keep_alive * 3 / 2),
@@ -200,7 +201,7 @@ async fn checked_will(
     message: TopicMessage,
 ) -> Result<RoutedMessage, Refusal> {
     let mqtt = context.broker.mqtt();
-    let request = mqtt.route(&context.streams, &message.topic, message.to_stored(key, None));
+    let request = mqtt.route(&context.streams, &message.topic, None, message.to_stored(key, None));
     let request = caller.pass().admit_to_topic(&subject_of(&message.topic)?, request)?;
     mqtt.check_for_table(&request).await?;
     Ok(context.routed(caller, key, message))

@@ -133,24 +133,30 @@ impl Connection {
         match surprise {
             None => {}
             Some(Surprise::Missed(count)) => self.count_missed(count),
-            Some(Surprise::ShorterLog(end)) => {
-                let uncut = |partition| LogPlace { partition, offset: u64::MAX };
-                self.state.cut_to(|partition| Some(if partition == end.partition { end } else { uncut(partition) }));
-                self.deliveries.connected_at.remove(&end.partition);
-            }
+            Some(Surprise::ChangedFrom(end)) => self.cut_at(end),
         }
         if !self.state.subscriptions.is_empty() {
             self.save_soon();
         }
     }
 
+    /// Forgets what the connection knows about one partition from this offset on.
+    pub(super) fn cut_at(&mut self, end: LogPlace) {
+        self.state.cut_at(end);
+        self.deliveries.connected_at.entry(end.partition).and_modify(|offset| *offset = end.offset.min(*offset));
+    }
+
     /// Takes a PUBACK, a PUBCOMP, or a PUBREC that refuses its message.
     pub(super) fn on_last_ack(&mut self, id: PacketId, code: u8) {
         self.state.window.on_completed(id);
         if let Some(locked) = self.deliveries.locked_in_flight.remove(&id) {
-            let error = format!("the subscriber has answered with the reason code {code:#04x}");
-            let reject = Verdict::Reject { error, reason: liftbridge_queues::Reason::Rejected };
-            locked.settle(if code < FIRST_FAILURE_CODE { Verdict::Ack } else { reject });
+            locked.settle(match code {
+                ..FIRST_FAILURE_CODE => Verdict::Ack,
+                _ => Verdict::Reject {
+                    error: format!("the subscriber has answered with the reason code {code:#04x}"),
+                    reason: liftbridge_queues::Reason::Rejected,
+                },
+            });
         }
         self.save_soon();
     }
@@ -190,7 +196,7 @@ impl Connection {
                 true
             }
             Some(Source::Log(place)) => {
-                let logged = self.context.router.message_at(place).await?;
+                let logged = self.subscriber.message_at(place).await?;
                 self.count_missed(logged.is_none().into());
                 logged.is_some_and(|logged| write(self, &logged.delivery))
             }

@@ -92,6 +92,10 @@ impl Publishes {
         !is_full && self.has_memory && self.admission.is_none() && self.delay.is_none()
     }
 
+    pub(super) fn waits_for_quota(&self) -> bool {
+        self.delay.is_some()
+    }
+
     /// The number of all messages so far.
     pub(super) fn count(&self) -> usize {
         self.answered_count + self.pending.len()

@@ -3,7 +3,7 @@
 use liftbridge_auth::{Action, Authorized};
 use liftbridge_broker::Publish;
 use liftbridge_gate::Need;
-use liftbridge_mqtt_state::{Arrival, InvalidTopic, PacketId, Qos, TopicMessage, subject_of};
+use liftbridge_mqtt_state::{Append, Arrival, InvalidTopic, PacketId, Qos, TopicMessage, subject_of};
 use tokio::time::timeout_at;
 
 use super::Connection;
@@ -19,6 +19,7 @@ impl Connection {
         alias: Option<u16>,
         mut message: TopicMessage,
     ) -> Result<(), Refusal> {
+        self.session.check_may_publish(&self.key).await?;
         self.context.metrics.received.increment(1);
         if let Some(alias) = alias {
             self.use_alias(alias, &mut message.topic)?;
@@ -110,23 +111,26 @@ impl Connection {
         pending: &Pending,
         message: TopicMessage,
     ) -> Result<Option<Authorized<Publish>>, Refusal> {
-        let mut message_id = None;
+        let mut append = None;
         if message.qos == Qos::ExactlyOnce {
-            // A denied message must cost no save.
-            self.caller.confirm(&Need::on(Action::PublishToSubject, &pending.subject))?;
-            let Arrival::Store(id) = Box::pin(self.note_receipt(pending.id, &message)).await? else {
+            // A denied message must cost no save. One that was stored before the rules changed still gets its answer.
+            if !self.state.receipts.contains(pending.id) {
+                self.caller.confirm(&Need::on(Action::PublishToSubject, &pending.subject))?;
+            }
+            let Arrival::Store(noted) = Box::pin(self.note_receipt(pending.id, &message)).await? else {
                 self.publishes.spend_quota(message.payload.len());
                 return Ok(None);
             };
-            message_id = Some(id);
+            append = Some(noted);
         }
-        let stored = message.to_stored(&self.key, message_id.as_deref());
+        let stored = message.to_stored(&self.key, append.as_ref().map(|it| it.message_id.as_str()));
         self.publishes.spend_quota(stored.payload_bytes());
-        let request = self.context.broker.mqtt().route(&self.context.streams, &message.topic, stored);
+        let partition = append.and_then(|append| append.partition);
+        let request = self.context.broker.mqtt().route(&self.context.streams, &message.topic, partition, stored);
         let request = self.publishes.pass.admit_to_topic(&pending.subject, request)?;
         if message.retain {
             let routed = self.context.routed(&self.caller, &self.key, message);
-            Box::pin(self.context.broker.mqtt().retain(&request, routed)).await?;
+            Box::pin(self.context.broker.mqtt().retain(&request, self.session.connection(), routed)).await?;
         }
         Ok(Some(request))
     }
@@ -142,8 +146,11 @@ impl Connection {
         if !receipts.contains(id) && (is_full || !self.publishes.receipts_claim.try_resize(receipts.memory_bytes())) {
             return Err(Reason::ReceiveMaximum.because("too many messages with QoS 2 wait for their PUBREL"));
         }
-        let arrival =
-            receipts.on_publish(id, message, format!("{}-{:x}", self.session.connection(), self.publishes.count()));
+        let append = Append {
+            message_id: format!("{}-{:x}", self.session.connection(), self.publishes.count()),
+            partition: self.context.broker.mqtt().partition_of(&self.context.streams, &message.topic),
+        };
+        let arrival = receipts.on_publish(id, message, append);
         if is_persistent && arrival != Arrival::Duplicate {
             self.save().await?;
         }

@@ -37,7 +37,7 @@ impl Saves {
             match result {
                 Ok(Ok(())) => {}
                 Ok(Err(error @ MqttError::Fenced)) => return Err(error.into()),
-                _ => self.note_change(DELAY_FOR_OPERATORS),
+                _ => self.note_change(DELAY),
             }
         }
         sleep_until(self.due_at).await;
@@ -75,6 +75,7 @@ impl Connection {
         let state = self.state_to_save();
         Box::pin(self.session.save(state)).await?;
         self.saves.holds_output = false;
+        self.saves.has_changed = false;
         self.output.release();
         Ok(())
     }
@@ -93,6 +94,7 @@ impl Connection {
 
     pub(super) fn state_to_save(&mut self) -> SessionState {
         self.state.advance(self.subscriber.positions());
+        self.state.epochs = self.subscriber.epochs(&self.state);
         self.state.lag = self.subscriber.lag(&self.state.positions);
         self.state.trouble = self.deliveries.trouble.clone().or_else(|| self.subscriber.trouble());
         let mut state = self.state.clone();

@@ -132,7 +132,8 @@ impl Connection {
             context.broker.mqtt().end_share_if_unused(&self.admitted, filter).await?;
         }
         let ends = self.subscriber.add(&own).await?;
-        granted.iter().for_each(|granted| self.put_subscription(granted, &ends));
+        ends.changed_from.into_iter().for_each(|end| self.cut_at(end));
+        granted.iter().for_each(|granted| self.put_subscription(granted, &ends.committed));
         self.deliveries.on_filters_changed();
         self.save_soon();
         if self.expiry_seconds > 0 || !shared.is_empty() {

@@ -1,10 +1,13 @@
 //! One step of a session that is behind: it skips what the index rules out, or reads some records.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use liftbridge_broker::Fetched;
 use liftbridge_mqtt_state::Filter;
+use liftbridge_types::LeaderEpoch;
 
+use super::log_ends::{LEADER_CHANGES, LogEnds, Seen};
 use super::mailbox::MAILBOX_BYTES_MAX;
 use super::tail::Tail;
 use super::topic_index::{BlockBuilder, Query, Step};
@@ -17,15 +20,66 @@ const READ_RECORDS_MAX: u32 = 4096;
 #[derive(Debug, Default)]
 pub(super) struct Found {
     pub(super) messages: Vec<Arc<LoggedMessage>>,
-    /// The next position. It is before the last one if the log has lost its end.
+    /// The next position.
     pub(super) next: u64,
     /// The offsets that were removed, and may have had something for the session.
     pub(super) missed: u64,
 }
 
+/// A session that is behind in one partition.
+pub(super) struct Behind {
+    pub(super) position: u64,
+    pub(super) seen: Option<Seen>,
+    pub(super) is_from_backup: bool,
+    pub(super) filters: Arc<[Filter]>,
+}
+
+#[derive(Debug)]
+pub(super) enum Outcome {
+    Found(Found),
+    /// The session has to adapt its offsets to the log of this leader first.
+    NewLeader(LogEnds),
+}
+
 /// The error says why the session waits.
-pub(super) async fn catch_up(tail: Arc<Tail>, position: u64, filters: Arc<[Filter]>) -> Result<Found, String> {
-    let query = Query::new(&filters);
+pub(super) async fn catch_up(tail: Arc<Tail>, session: Behind) -> Result<Outcome, String> {
+    let trouble = |error| tail.partition.trouble(error);
+    let Some(start) = tail.start.get() else {
+        return Err(tail
+            .trouble
+            .lock()
+            .clone()
+            .unwrap_or_else(|| tail.partition.trouble("its leader has not answered yet")));
+    };
+    let epoch = session.seen.map(|seen| seen.epoch);
+    match epoch.cmp(&Some(start.ends.epoch)) {
+        Ordering::Equal => {}
+        Ordering::Less if epoch == start.epoch_before => return Ok(Outcome::NewLeader(start.ends)),
+        Ordering::Less => {
+            let _read = tail.reads.acquire().await;
+            return tail.partition.ends(session.seen).await.map(Outcome::NewLeader).map_err(trouble);
+        }
+        Ordering::Greater => return Err(leader_changes(&tail)),
+    }
+    if session.position == 0 && !session.is_from_backup {
+        let next = *tail.restored_end.get_or_try_init(|| tail.partition.restored_end()).await.map_err(trouble)?;
+        if next > 0 {
+            return Ok(Outcome::Found(Found { next, ..Found::default() }));
+        }
+    }
+    search(&tail, session.position, &session.filters).await.map(Outcome::Found)
+}
+
+fn leader_changes(tail: &Tail) -> String {
+    // An earlier leader may answer for a while. This server's metadata says when another tail would do better.
+    if tail.partition.broker.mqtt().leader_epoch(tail.partition.key) > tail.epoch() {
+        tail.outdated.notify_one();
+    }
+    tail.partition.trouble(LEADER_CHANGES)
+}
+
+async fn search(tail: &Tail, position: u64, filters: &[Filter]) -> Result<Found, String> {
+    let query = Query::new(filters);
     let step_now = || tail.index.read().step_at(position, &query);
     let mut step = step_now();
     let mut _scan = None;
@@ -42,6 +96,9 @@ pub(super) async fn catch_up(tail: Arc<Tail>, position: u64, filters: Arc<[Filte
     let count = u32::try_from(end - position).unwrap_or(u32::MAX).min(READ_RECORDS_MAX);
     let fetched = tail.partition.read_for_session(position, count).await?;
     metrics::counter!(CATCH_UP_RECORDS).increment(fetched.records.len() as u64);
+    if fetched.leader_epoch.map(LeaderEpoch::get) != tail.epoch() {
+        return Err(leader_changes(tail));
+    }
     if fetched.start.get() != position {
         let next = fetched.start.get().min(end);
         return Ok(Found { messages: Vec::new(), next, missed: next.saturating_sub(position) });
@@ -50,11 +107,11 @@ pub(super) async fn catch_up(tail: Arc<Tail>, position: u64, filters: Arc<[Filte
         return Err(tail.partition.trouble("its messages have not come from the archive yet"));
     }
     if matches!(step, Step::Scan(_)) {
-        add_to_index(&tail, &fetched);
+        add_to_index(tail, &fetched);
     }
     let mut found = Found { next: fetched.next.get(), ..Found::default() };
     let mut bytes = 0;
-    for message in fetched.records.iter().filter_map(|record| tail.partition.message_for(&filters, record)) {
+    for message in fetched.records.iter().filter_map(|record| tail.partition.message_for(filters, record)) {
         if bytes >= MAILBOX_BYTES_MAX {
             found.next = message.place.offset;
             break;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use liftbridge_mqtt_state::PartitionKey;
+use liftbridge_mqtt_state::{LogPlace, PartitionKey};
 use liftbridge_pool::Claim;
 use liftbridge_subject_tree::{ListIndex, TreeEntry};
 use parking_lot::Mutex;
@@ -26,6 +26,16 @@ pub(super) enum Cursor {
     AtTail(u64, TailId),
     /// The session has to read the later ones by itself.
     Behind(u64),
+}
+
+impl Cursor {
+    /// The offset before which it has all matching messages, if its tail has `passed` that far.
+    pub(super) fn searched_end(self, passed: Option<u64>) -> u64 {
+        match self {
+            Self::AtTail(next, _) => next.max(passed.unwrap_or(0)),
+            Self::Behind(next) => next,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -96,6 +106,13 @@ impl Contents {
         self.bytes = bytes;
         self.messages.push_back(Arc::clone(message));
         true
+    }
+
+    /// Drops the messages of a partition from this offset on.
+    pub(super) fn cut_at(&mut self, end: LogPlace) {
+        self.messages.retain(|it| it.place.partition != end.partition || it.place.offset < end.offset);
+        self.bytes = self.messages.iter().map(|it| it.memory_bytes).sum();
+        self.claim.force(self.bytes.next_multiple_of(CLAIM_STEP_BYTES));
     }
 
     pub(super) fn pop(&mut self) -> Option<Arc<LoggedMessage>> {

@@ -5,13 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use liftbridge_broker::{Broker, FetchGoal};
+use liftbridge_broker::{Broker, MessageSource};
 use liftbridge_mqtt_state::{Filter, LogPlace, PartitionKey, TopicStreams};
+use liftbridge_types::LeaderEpoch;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use super::log_ends::{LEADER_CHANGES, Seen};
 use super::tail::{Subscribers, Tail};
 use super::topic_partition::{LoggedMessage, TopicPartition};
 
@@ -74,12 +76,16 @@ impl Router {
             let mut by_key = BTreeMap::new();
             let streams = self.broker.mqtt().streams(&self.streams);
             let stream_ids = streams.iter().map(|stream| stream.id.get()).collect();
-            for stream in streams.iter().filter(|stream| !stream.is_being_restored) {
+            for stream in streams.iter().filter(|stream| stream.source != MessageSource::Restore) {
                 for partition in 0..stream.partition_count {
                     let key = PartitionKey { stream: stream.id.get(), partition };
-                    let stream = stream.name.clone();
-                    let partition =
-                        TopicPartition { broker: self.broker.clone(), streams: self.streams.clone(), stream, key };
+                    let partition = TopicPartition {
+                        broker: self.broker.clone(),
+                        streams: self.streams.clone(),
+                        stream: stream.name.clone(),
+                        key,
+                        source: stream.source,
+                    };
                     by_key.insert(key, Arc::new(partition));
                 }
             }
@@ -90,19 +96,29 @@ impl Router {
     }
 
     /// A message that was in flight. `None` if the log no longer has it. The error says why the session waits.
-    pub(crate) async fn message_at(&self, place: LogPlace) -> Result<Option<Arc<LoggedMessage>>, String> {
+    pub(super) async fn message_at(
+        &self,
+        place: LogPlace,
+        epoch: Option<u64>,
+    ) -> Result<Option<Arc<LoggedMessage>>, String> {
         let partitions = self.partitions();
         if partitions.may_come(place.partition) {
             return Err("its server does not know a partition yet".to_owned());
         }
         let Some(partition) = partitions.by_key.get(&place.partition) else { return Ok(None) };
         let fetched = partition.read_for_session(place.offset, 1).await?;
-        if fetched.next.get() == place.offset {
-            // A new leader has the message before it knows that it is committed. Only a shorter log has lost it.
-            let after = partition.read(place.offset + 1, FetchGoal::Position).await;
-            if after.map_err(|error| partition.trouble(error))?.start.get() > place.offset {
-                return Err(partition.trouble("a message waits for the archive, or for the replicas of a new leader"));
+        if let Some(epoch) = epoch.filter(|epoch| fetched.leader_epoch != Some(LeaderEpoch::new(*epoch))) {
+            let ends = partition.ends(Some(Seen { epoch, end: place.offset + 1 })).await;
+            let ends = ends.map_err(|error| partition.trouble(error))?;
+            if ends.unchanged <= place.offset {
+                return Ok(None);
             }
+            if fetched.leader_epoch != Some(LeaderEpoch::new(ends.epoch)) {
+                return Err(partition.trouble(LEADER_CHANGES));
+            }
+        }
+        if fetched.next.get() == place.offset {
+            return Err(partition.trouble("a message waits for the archive, or for the replicas of a new leader"));
         }
         let record = fetched.records.first().filter(|record| record.offset.get() == place.offset);
         Ok(record.and_then(|record| partition.message_of(record)))
@@ -119,14 +135,23 @@ impl Router {
         tail
     }
 
-    async fn run(self: Arc<Self>, tail: Arc<Tail>) {
-        // This task and the map have one reference each.
-        tail.follow(|| Arc::strong_count(&tail) > 2 || Instant::now() < *tail.wanted_until.lock()).await;
-        let mut tails = self.tails.lock();
-        tails.remove(&tail.partition.key);
-        self.subscribers.tail_count.store(tails.len(), Ordering::Relaxed);
-        tail.is_over.store(true, Ordering::Release);
-        self.changes.send_if_modified(|()| Arc::strong_count(&tail) > 1);
+    /// Runs a tail, and those that follow it under later leaders.
+    async fn run(self: Arc<Self>, mut tail: Arc<Tail>) {
+        let mut predecessor = None;
+        loop {
+            // This task and the map have one reference each.
+            let is_wanted = || Arc::strong_count(&tail) > 2 || Instant::now() < *tail.wanted_until.lock();
+            predecessor = tail.follow(predecessor, is_wanted).await;
+            let successor = predecessor.is_some().then(|| Arc::new(tail.successor()));
+            let mut tails = self.tails.lock();
+            tails.remove(&tail.partition.key);
+            tails.extend(successor.clone().map(|successor| (tail.partition.key, successor)));
+            self.subscribers.tail_count.store(tails.len(), Ordering::Relaxed);
+            tail.is_over.store(true, Ordering::Release);
+            self.changes.send_if_modified(|()| Arc::strong_count(&tail) > 1);
+            let Some(successor) = successor else { return };
+            tail = successor;
+        }
     }
 
     async fn follow_metadata(self: Arc<Self>) {

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use liftbridge_gate::Caller;
-use liftbridge_mqtt_state::{Filter, LogPlace, MqttError, PartitionKey, Positions};
+use liftbridge_mqtt_state::{Epochs, Filter, LogPlace, MqttError, PartitionKey, Positions, SessionState};
 use liftbridge_pool::Claim;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::catch_up::{Found, catch_up};
+use super::catch_up::{Behind, Found, Outcome, catch_up};
+use super::log_ends::{LogEnds, Seen};
 use super::mailbox::{Cursor, Mailbox, Route};
 use super::router::{Partitions, Router};
 use super::tail::Tail;
@@ -32,14 +33,21 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 pub(crate) enum Surprise {
     /// So many offsets were removed before the session has passed them.
     Missed(u64),
-    /// A log ends here, before the position of the session.
-    ShorterLog(LogPlace),
+    /// From here on, a log may have other messages than those that the session has seen.
+    ChangedFrom(LogPlace),
+}
+
+/// What leaders have said about their logs.
+#[derive(Debug, Default)]
+pub(crate) struct Ends {
+    pub(crate) committed: Positions,
+    /// See [`Surprise::ChangedFrom`]. The state of the session must learn these before its next save.
+    pub(crate) changed_from: Vec<LogPlace>,
 }
 
 struct Followed {
     tail: Arc<Tail>,
-    /// Whether the log is known to have the position. Retention may have passed it, or an unclean election may have
-    /// cut the log before it.
+    /// Whether the log is known to have the position. Retention may have passed it.
     is_position_checked: bool,
     read_at: Instant,
     pause: Duration,
@@ -48,7 +56,7 @@ struct Followed {
 
 struct Read {
     from: LogPlace,
-    task: AbortOnDropHandle<Result<Found, String>>,
+    task: AbortOnDropHandle<Result<Outcome, String>>,
 }
 
 pub(crate) struct Subscriber {
@@ -62,6 +70,9 @@ pub(crate) struct Subscriber {
     followed: BTreeMap<PartitionKey, Followed>,
     /// Positions in partitions that it does not follow yet.
     later: Positions,
+    /// The epoch of the session's offsets in each partition, and the highest one of them besides its position.
+    seen: BTreeMap<PartitionKey, Seen>,
+    is_from_backup: bool,
     read: Option<Read>,
 }
 
@@ -73,24 +84,16 @@ pub(crate) async fn sleep_until(deadline: Option<Instant>) {
     }
 }
 
-async fn ends_of(partitions: &[Arc<TopicPartition>], timeout: Duration) -> Vec<Result<(PartitionKey, u64), String>> {
-    let deadline = Instant::now() + timeout;
-    let ask = |it: Arc<TopicPartition>| async move {
-        Ok((it.key, it.end(deadline).await.map_err(|error| it.trouble(error))?))
-    };
-    let questions = Vec::from_iter(partitions.iter().cloned().map(ask));
-    futures_util::stream::iter(questions).buffer_unordered(ENDS_AT_ONCE).collect().await
-}
-
 impl Subscriber {
     /// Goes on where an earlier connection has stopped.
-    pub(crate) fn new(
-        router: &Arc<Router>,
-        caller: Caller,
-        claim: Claim,
-        filters: Vec<Filter>,
-        positions: Positions,
-    ) -> Self {
+    pub(crate) fn new(router: &Arc<Router>, caller: Caller, claim: Claim, state: &SessionState) -> Self {
+        let filters =
+            Vec::from_iter(state.subscriptions.iter().map(|it| it.filter.clone()).filter(|it| !it.is_shared()));
+        let furthest = state.furthest_offsets();
+        let seen = state
+            .epochs
+            .iter()
+            .map(|(key, &epoch)| (*key, Seen { epoch, end: furthest.get(key).copied().unwrap_or(0) }));
         let mut subscriber = Self {
             router: Arc::clone(router),
             caller,
@@ -99,7 +102,9 @@ impl Subscriber {
             filters: filters.clone().into(),
             routes: BTreeMap::new(),
             followed: BTreeMap::new(),
-            later: positions,
+            later: state.positions.clone(),
+            seen: seen.collect(),
+            is_from_backup: state.is_from_backup,
             read: None,
         };
         subscriber.add_routes(&filters);
@@ -108,24 +113,23 @@ impl Subscriber {
     }
 
     /// The ends of those of its partitions whose leaders answer soon.
-    pub(crate) async fn known_ends(&self) -> Positions {
-        ends_of(&self.router.partitions().for_filters(&self.filters), RESUME_TIMEOUT)
-            .await
-            .into_iter()
-            .flatten()
-            .collect()
+    pub(crate) async fn known_ends(&mut self) -> Ends {
+        let partitions = self.followed.values().map(|it| Arc::clone(&it.tail.partition)).collect();
+        let answers = self.ask_for_ends(partitions, RESUME_TIMEOUT).await;
+        self.on_ends(answers.into_iter().flatten())
     }
 
     /// Adds new filters, and returns the ends of their partitions. It brings all their messages from there on.
-    pub(crate) async fn add(&mut self, filters: &[Filter]) -> Result<Positions, MqttError> {
+    pub(crate) async fn add(&mut self, filters: &[Filter]) -> Result<Ends, MqttError> {
         // The routes come first, so that no tail passes a message after these ends without them.
         self.add_routes(filters);
         let partitions = self.router.partitions();
-        let ends = ends_of(&partitions.for_filters(filters), SUBSCRIBE_TIMEOUT).await;
-        let ends = Result::<Positions, _>::from_iter(ends).map_err(MqttError::Unavailable)?;
+        let answers = self.ask_for_ends(partitions.for_filters(filters), SUBSCRIBE_TIMEOUT).await;
+        let answers = Result::<Vec<_>, _>::from_iter(answers).map_err(MqttError::Unavailable)?;
         // A new partition that an earlier filter can match is read from its start.
         self.follow(&partitions);
-        self.later.extend(&ends);
+        let ends = self.on_ends(answers);
+        self.later.extend(&ends.committed);
         self.filters = self.routes.keys().cloned().collect();
         self.follow(&partitions);
         Ok(ends)
@@ -150,6 +154,17 @@ impl Subscriber {
             positions.entry(partition).and_modify(|position| *position = offset.min(*position));
         }
         positions
+    }
+
+    /// The epochs of its positions, and of the messages that are in flight.
+    pub(crate) fn epochs(&mut self, state: &SessionState) -> Epochs {
+        self.seen.retain(|key, _| state.positions.contains_key(key) || state.window.has_message_of(*key));
+        self.seen.iter().map(|(key, seen)| (*key, seen.epoch)).collect()
+    }
+
+    /// See [`Router::message_at`].
+    pub(crate) async fn message_at(&self, place: LogPlace) -> Result<Option<Arc<LoggedMessage>>, String> {
+        self.router.message_at(place, self.seen.get(&place.partition).map(|seen| seen.epoch)).await
     }
 
     /// Whether messages from before these offsets may come next. A partition that keeps failing does not count.
@@ -195,6 +210,52 @@ impl Subscriber {
         None
     }
 
+    fn seen(&self, key: PartitionKey) -> Option<Seen> {
+        // Without a position, it may still have messages in flight.
+        let position = self.followed.get(&key).map_or(u64::MAX, |followed| self.searched_end(&followed.tail));
+        self.seen.get(&key).map(|seen| Seen { end: seen.end.max(position), ..*seen })
+    }
+
+    async fn ask_for_ends(
+        &self,
+        partitions: Vec<Arc<TopicPartition>>,
+        timeout: Duration,
+    ) -> Vec<Result<(PartitionKey, LogEnds), String>> {
+        let deadline = Instant::now() + timeout;
+        let ask = |it: Arc<TopicPartition>| {
+            let seen = self.seen(it.key);
+            async move { Ok((it.key, it.ends_by(seen, deadline).await.map_err(|error| it.trouble(error))?)) }
+        };
+        let questions = Vec::from_iter(partitions.into_iter().map(ask));
+        futures_util::stream::iter(questions).buffer_unordered(ENDS_AT_ONCE).collect().await
+    }
+
+    fn on_ends(&mut self, answers: impl IntoIterator<Item = (PartitionKey, LogEnds)>) -> Ends {
+        let mut all = Ends::default();
+        for (key, ends) in answers {
+            all.committed.insert(key, ends.committed);
+            all.changed_from.extend(self.adapt_to_leader(key, ends));
+        }
+        all
+    }
+
+    /// Returns from where the log may have changed, if the leader is new to the session.
+    fn adapt_to_leader(&mut self, partition: PartitionKey, ends: LogEnds) -> Option<LogPlace> {
+        self.seen
+            .insert(partition, Seen { epoch: ends.epoch, end: ends.committed })
+            .filter(|it| it.epoch != ends.epoch)?;
+        let end = LogPlace { partition, offset: ends.unchanged };
+        self.read = None;
+        // As in `searched_end`, this is read first. The tail can add messages until the cursor has changed.
+        let passed = self.followed.get(&partition).and_then(|followed| followed.tail.next());
+        let mut contents = self.mailbox.contents.lock();
+        if let Some(cursor) = contents.cursors.get_mut(&partition) {
+            *cursor = Cursor::Behind(cursor.searched_end(passed).min(end.offset));
+        }
+        contents.cut_at(end);
+        Some(end)
+    }
+
     /// Serves the partitions in which it is behind, in turns, once the mailbox is empty. Returns when to try again.
     fn join_or_read(&mut self) -> Option<Instant> {
         let mut behind = Vec::new();
@@ -207,16 +268,20 @@ impl Subscriber {
         behind.sort_by_key(|place| self.followed.get(&place.partition).map(|followed| followed.read_at));
         let mut next_read_at = None;
         for from in behind {
+            let seen = self.seen(from.partition);
             let Some(followed) = self.followed.get_mut(&from.partition) else { continue };
+            let has_same_leader = seen.is_some_and(|seen| followed.tail.epoch() == Some(seen.epoch));
             let is_in_log = followed.is_position_checked || followed.tail.next() == Some(from.offset);
-            if is_in_log && followed.tail.join(&self.mailbox, from.offset, &self.filters) {
+            if has_same_leader && is_in_log && followed.tail.join(&self.mailbox, from.offset, &self.filters) {
                 followed.trouble = None;
                 // The connection may have held something back until now.
                 self.mailbox.filled.notify_one();
             } else if followed.read_at > Instant::now() {
                 next_read_at.get_or_insert(followed.read_at);
             } else if self.read.is_none() {
-                let reading = catch_up(Arc::clone(&followed.tail), from.offset, Arc::clone(&self.filters));
+                let filters = Arc::clone(&self.filters);
+                let session = Behind { position: from.offset, seen, is_from_backup: self.is_from_backup, filters };
+                let reading = catch_up(Arc::clone(&followed.tail), session);
                 let task = AbortOnDropHandle::new(tokio::spawn(self.caller.in_turns(reading)));
                 self.read = Some(Read { from, task });
             }
@@ -224,8 +289,15 @@ impl Subscriber {
         next_read_at
     }
 
-    fn on_read(&mut self, from: LogPlace, found: Result<Found, String>) -> Option<Surprise> {
+    fn on_read(&mut self, from: LogPlace, outcome: Result<Outcome, String>) -> Option<Surprise> {
         self.read = None;
+        let found = match outcome {
+            Ok(Outcome::NewLeader(ends)) => {
+                return self.adapt_to_leader(from.partition, ends).map(Surprise::ChangedFrom);
+            }
+            Ok(Outcome::Found(found)) => Ok(found),
+            Err(trouble) => Err(trouble),
+        };
         let followed = self.followed.get_mut(&from.partition)?;
         let has_moved = found.as_ref().is_ok_and(|found| found.next != from.offset);
         followed.pause = if has_moved { Duration::ZERO } else { (2 * followed.pause).clamp(PAUSE_MIN, PAUSE_MAX) };
@@ -237,7 +309,7 @@ impl Subscriber {
         let first_left = messages.iter().find(|message| !contents.push(message));
         contents.cursors.insert(from.partition, Cursor::Behind(first_left.map_or(next, |it| it.place.offset)));
         if next < from.offset {
-            return Some(Surprise::ShorterLog(LogPlace { offset: next, ..from }));
+            return Some(Surprise::ChangedFrom(LogPlace { offset: next, ..from }));
         }
         (missed > 0).then_some(Surprise::Missed(missed))
     }
@@ -274,12 +346,8 @@ impl Subscriber {
     /// The offset before which all matching messages of a partition have come into the mailbox.
     fn searched_end(&self, tail: &Tail) -> u64 {
         // This is read first. Only the subscriber joins a tail, so if it is there now, it was there at that moment.
-        let passed = tail.next().unwrap_or(0);
-        match self.mailbox.contents.lock().cursors.get(&tail.partition.key) {
-            Some(Cursor::AtTail(next, _)) => passed.max(*next),
-            Some(Cursor::Behind(next)) => *next,
-            None => 0,
-        }
+        let passed = tail.next();
+        self.mailbox.contents.lock().cursors.get(&tail.partition.key).map_or(0, |cursor| cursor.searched_end(passed))
     }
 
     fn add_routes(&mut self, filters: &[Filter]) {

@@ -1,20 +1,22 @@
 //! Reads the new messages of one partition for all sessions of this server.
 //!
-//! A tail ends when it meets anything but the next messages, such as damage or removed offsets. Its sessions are then
-//! behind the next tail, and deal with that as they catch up.
+//! A tail ends when it meets anything but the next messages, such as damage, removed offsets or another leader. Its
+//! sessions are then behind the next tail, and deal with that as they catch up.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use liftbridge_broker::{FetchError, FetchGoal, Fetched, Record, record_memory_bytes};
 use liftbridge_mqtt_state::{Filter, subject_of};
 use liftbridge_subject_tree::SubjectTree;
+use liftbridge_types::LeaderEpoch;
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, OnceCell, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::log_ends::{LogEnds, Seen};
 use super::mailbox::{Cursor, Mailbox, Route, TailId};
 use super::topic_index::{Block, BlockBuilder, TopicIndex};
 use super::topic_partition::TopicPartition;
@@ -32,6 +34,8 @@ const READS_MAX: usize = 4;
 /// One wait for new messages. It is short, because a frozen leader is noticed only after it.
 const WAIT: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The pause grows up to this while a failure lasts, as in a paused partition. A change of the metadata ends it.
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// So many messages are handed out before other tasks get their turn.
 const MESSAGES_IN_A_ROW: usize = 64;
 
@@ -48,6 +52,10 @@ pub(super) struct Tail {
     id: TailId,
     pub(super) partition: Arc<TopicPartition>,
     subscribers: Arc<Subscribers>,
+    pub(super) start: OnceLock<Start>,
+    /// Notified when a session has met a later leader. The tail may be waiting for a frozen one.
+    pub(super) outdated: Notify,
+    pub(super) restored_end: OnceCell<u64>,
     /// `None` until it knows the end of the partition.
     progress: Mutex<Option<Progress>>,
     pub(super) is_over: AtomicBool,
@@ -58,6 +66,21 @@ pub(super) struct Tail {
     pub(super) reads: Semaphore,
     /// Only one session at a time reads what is not indexed. The others can then use the index.
     pub(super) scans: Semaphore,
+}
+
+/// What the leader has told a tail at its start. The tail and its index know only the log of this leader.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Start {
+    pub(super) ends: LogEnds,
+    /// The epoch about which it has asked. Sessions of that epoch need not ask again.
+    pub(super) epoch_before: Option<u64>,
+}
+
+/// What a tail leaves to the one for the next leader.
+#[derive(Debug)]
+pub(super) struct Predecessor {
+    seen: Seen,
+    index: TopicIndex,
 }
 
 #[derive(Debug)]
@@ -95,6 +118,9 @@ impl Tail {
             id: TailId(subscribers.next_tail_id.fetch_add(1, Ordering::Relaxed)),
             partition,
             subscribers,
+            start: OnceLock::new(),
+            outdated: Notify::new(),
+            restored_end: OnceCell::new(),
             progress: Mutex::default(),
             is_over: AtomicBool::new(false),
             wanted_until: Mutex::new(Instant::now()),
@@ -103,6 +129,16 @@ impl Tail {
             reads: Semaphore::new(READS_MAX),
             scans: Semaphore::new(1),
         }
+    }
+
+    pub(super) fn successor(&self) -> Self {
+        // The sessions need a moment to find it.
+        let wanted_until = Mutex::new((Instant::now() + WAIT).max(*self.wanted_until.lock()));
+        Self { wanted_until, ..Self::new(Arc::clone(&self.partition), Arc::clone(&self.subscribers)) }
+    }
+
+    pub(super) fn epoch(&self) -> Option<u64> {
+        self.start.get().map(|start| start.ends.epoch)
     }
 
     /// The offset before which it has offered all messages.
@@ -133,25 +169,37 @@ impl Tail {
         self.index.write().insert(block, self.own_part_of(INDEX_BYTES_MAX));
     }
 
-    /// Returns when the tail has to end, or when `is_wanted` says no.
-    pub(super) async fn follow(&self, is_wanted: impl Fn() -> bool) {
-        let mut next = loop {
-            match self.partition.end(Instant::now() + WAIT).await {
-                Ok(end) => break end,
-                Err(error) if self.outlasts(&error).await && is_wanted() => {}
-                Err(_) => return,
+    /// Returns when the tail has to end, or when `is_wanted` says no. It has a result if the leader has changed.
+    pub(super) async fn follow(
+        &self,
+        predecessor: Option<Predecessor>,
+        is_wanted: impl Fn() -> bool,
+    ) -> Option<Predecessor> {
+        let mut worked_at = Instant::now();
+        let ends = loop {
+            match self.partition.ends_by(None, Instant::now() + WAIT).await {
+                Ok(ends) => break ends,
+                Err(error) if self.outlasts(&error, worked_at).await && is_wanted() => {}
+                Err(_) => return None,
             }
         };
-        *self.progress.lock() = Some(Progress::at(next));
+        let Seen { epoch, mut end } = self.begin(ends, predecessor).await;
+        let mut next = end;
         let mut blocks = BlockBuilder::new(next);
-        let mut end = next;
         while is_wanted() {
-            let fetched = match self.read(next, end).await {
-                Ok(fetched) if fetched.start.get() != next || fetched.is_damaged => return,
-                Ok(fetched) => fetched,
-                Err(error) if self.outlasts(&error).await => continue,
-                Err(_) => return,
+            let answer = tokio::select! {
+                biased;
+                () = self.outdated.notified() => break,
+                answer = self.read(next, end) => answer,
             };
+            let fetched = match answer {
+                Ok(fetched) if fetched.leader_epoch != Some(LeaderEpoch::new(epoch)) => break,
+                Ok(fetched) if fetched.start.get() != next || fetched.is_damaged => return None,
+                Ok(fetched) => fetched,
+                Err(error) if self.outlasts(&error, worked_at).await => continue,
+                Err(_) => return None,
+            };
+            worked_at = Instant::now();
             *self.trouble.lock() = None;
             next = fetched.next.get();
             end = fetched.high_watermark.get();
@@ -162,6 +210,28 @@ impl Tail {
             }
             self.progress.lock().iter_mut().for_each(|progress| progress.next = next);
         }
+        self.add_to_index(blocks.finish(next));
+        is_wanted()
+            .then(|| Predecessor { seen: Seen { epoch, end: next }, index: std::mem::take(&mut *self.index.write()) })
+    }
+
+    /// Goes on where the predecessor has stopped, as far as the log is unchanged. Otherwise it begins at the end.
+    async fn begin(&self, ends: LogEnds, predecessor: Option<Predecessor>) -> Seen {
+        let mut start = Start { ends, epoch_before: None };
+        let mut next = ends.committed;
+        // Sessions may have read further than the predecessor, so it asks about the whole epoch.
+        if let Some(Predecessor { seen, mut index }) = predecessor
+            && let Ok(ends) = self.partition.ends(Some(Seen { end: u64::MAX, ..seen })).await
+        {
+            start = Start { ends, epoch_before: Some(seen.epoch) };
+            next = seen.end.min(ends.unchanged);
+            index.cut_at(ends.unchanged);
+            *self.index.write() = index;
+        }
+        self.start.get_or_init(|| start);
+        *self.progress.lock() = Some(Progress::at(next));
+        *self.trouble.lock() = None;
+        Seen { epoch: start.ends.epoch, end: next }
     }
 
     /// It waits before it reads, because a read would resume a paused partition.
@@ -186,9 +256,12 @@ impl Tail {
     }
 
     /// Pauses after a failure. Returns whether the partition still exists.
-    async fn outlasts(&self, error: &FetchError) -> bool {
+    async fn outlasts(&self, error: &FetchError, worked_at: Instant) -> bool {
         *self.trouble.lock() = Some(self.partition.trouble(error));
+        let mqtt = self.partition.broker.mqtt();
+        let changed = mqtt.metadata_version_after(mqtt.metadata_version());
         sleep(RETRY_PAUSE).await;
+        let _ = timeout((worked_at.elapsed() / 32).min(RETRY_PAUSE_MAX), changed).await;
         *error != FetchError::NotFound
     }
 

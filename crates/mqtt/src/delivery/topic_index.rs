@@ -152,6 +152,13 @@ impl TopicIndex {
         }
     }
 
+    /// Forgets the blocks that reach beyond this offset.
+    pub(super) fn cut_at(&mut self, end: u64) {
+        for (_, block) in self.by_start.extract_if(.., |_, block| block.offsets.end > end) {
+            self.memory_bytes -= block.memory_bytes();
+        }
+    }
+
     pub(super) fn step_at(&self, position: u64, query: &Query) -> Step {
         let mut later = self.by_start.range(position.saturating_add(1)..).map(|(_, block)| block);
         let Some(first) = self.block_at(position) else {

@@ -2,15 +2,13 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::time::Duration;
 
 use liftbridge_auth::Authorized;
-use liftbridge_broker::{Broker, Fetch, FetchError, FetchGoal, Fetched, Isolation, Record, StartPosition};
+use liftbridge_broker::{
+    Broker, Fetch, FetchError, FetchGoal, Fetched, Isolation, MessageSource, Record, StartPosition,
+};
 use liftbridge_mqtt_state::{Filter, LogPlace, PartitionKey, SessionKey, TopicMessage, TopicStreams, subject_of};
 use liftbridge_types::{PartitionId, SUBJECT_HEADER, StreamId, StreamName, Timestamp};
-use tokio::time::{Instant, sleep, timeout_at};
-
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// A message on its way to subscribers.
 #[derive(Debug)]
@@ -54,6 +52,7 @@ pub(crate) struct TopicPartition {
     pub(super) streams: TopicStreams,
     pub(crate) stream: StreamName,
     pub(super) key: PartitionKey,
+    pub(super) source: MessageSource,
 }
 
 impl TopicPartition {
@@ -80,22 +79,6 @@ impl TopicPartition {
         filters.iter().any(|filter| filter.matches(&topic)).then(|| self.message_of(record))?
     }
 
-    /// The end of the committed records, including those that an open transaction holds back.
-    pub(super) async fn end(&self, deadline: Instant) -> Result<u64, FetchError> {
-        loop {
-            let asked = self.fetch(StartPosition::NewOnly, Isolation::ReadUncommitted, FetchGoal::Position);
-            match timeout_at(deadline, asked)
-                .await
-                .map_err(|_| FetchError::unavailable(&"its leader does not answer"))?
-            {
-                Err(FetchError::Unavailable { .. }) if Instant::now() + RETRY_PAUSE < deadline => {
-                    sleep(RETRY_PAUSE).await
-                }
-                answer => return answer.map(|fetched| fetched.start.get()),
-            }
-        }
-    }
-
     pub(super) async fn read(&self, start: u64, goal: FetchGoal) -> Result<Fetched, FetchError> {
         self.fetch(StartPosition::Offset(start.cast_signed()), Isolation::ReadCommitted, goal).await
     }
@@ -114,7 +97,12 @@ impl TopicPartition {
         format!("partition {} of `{}` cannot be read: {reason}", self.key.partition, self.stream)
     }
 
-    async fn fetch(&self, start: StartPosition, isolation: Isolation, goal: FetchGoal) -> Result<Fetched, FetchError> {
+    pub(super) async fn fetch(
+        &self,
+        start: StartPosition,
+        isolation: Isolation,
+        goal: FetchGoal,
+    ) -> Result<Fetched, FetchError> {
         let stream_id = StreamId::new(self.key.stream);
         let partition = PartitionId::new(self.key.partition).ok_or(FetchError::NotFound)?;
         let fetch = Fetch { stream: self.stream.clone(), stream_id, partition, start, isolation, goal };

@@ -33,6 +33,11 @@ pub fn packet_bytes(bytes: &[u8]) -> Result<Option<usize>, Refusal> {
     Ok(fields.begun_number()?.map(|body_bytes| bytes.len() - fields.0.len() + body_bytes as usize))
 }
 
+/// Whether a packet means the same if it is handled before the client's earlier messages.
+pub(crate) fn may_overtake(packet: &[u8]) -> bool {
+    matches!(packet, [first_byte::PINGREQ | first_byte::PUBACK | first_byte::PUBREC | first_byte::PUBCOMP, ..])
+}
+
 /// The version of a CONNECT. A refusal of its later fields is written in that version.
 ///
 /// # Errors

@@ -5,7 +5,7 @@ use std::time::Duration;
 use liftbridge_broker::{Fetch, FetchError, FetchGoal, Fetched, Isolation, Record, StartPosition};
 use liftbridge_proto::v1::fetch_request::{Goal, Start};
 use liftbridge_proto::{api, v1};
-use liftbridge_types::{Offset, PartitionId, StreamId, StreamName, Timestamp};
+use liftbridge_types::{LeaderEpoch, Offset, PartitionId, StreamId, StreamName, Timestamp};
 
 use super::Malformed;
 use super::publish::{headers, wire_headers};
@@ -30,6 +30,7 @@ pub(crate) fn wire_fetch(fetch: &Fetch) -> v1::FetchRequest {
         records_max: if let FetchGoal::Few(count) = fetch.goal { Some(count) } else { None },
         goal: match fetch.goal {
             FetchGoal::Position => None,
+            FetchGoal::EndOfEpoch(epoch) => Some(Goal::EndOfEpoch(epoch.get())),
             FetchGoal::Records | FetchGoal::Few(_) => Some(Goal::Records(true)),
             FetchGoal::Wait(wait) => Some(Goal::WaitMillis(u32::try_from(wait.as_millis()).unwrap_or(u32::MAX))),
         },
@@ -55,6 +56,7 @@ pub(crate) fn fetch(wire: &v1::FetchRequest) -> Result<Fetch, Malformed> {
         },
         goal: match wire.goal {
             None => FetchGoal::Position,
+            Some(Goal::EndOfEpoch(epoch)) => FetchGoal::EndOfEpoch(LeaderEpoch::new(epoch)),
             Some(Goal::Records(_)) => wire.records_max.map_or(FetchGoal::Records, FetchGoal::Few),
             Some(Goal::WaitMillis(millis)) => FetchGoal::Wait(Duration::from_millis(millis.into())),
         },
@@ -63,7 +65,7 @@ pub(crate) fn fetch(wire: &v1::FetchRequest) -> Result<Fetch, Malformed> {
 
 /// The wire form of the answer to a read.
 pub(crate) fn wire_fetch_answer(answer: Result<Fetched, FetchError>) -> v1::FetchAnswer {
-    let Fetched { start, records, next, is_damaged, high_watermark } = match answer {
+    let Fetched { start, records, next, is_damaged, high_watermark, leader_epoch } = match answer {
         Ok(fetched) => fetched,
         Err(error) => return v1::FetchAnswer { refusal: Some(error.to_string()), ..v1::FetchAnswer::default() },
     };
@@ -81,6 +83,7 @@ pub(crate) fn wire_fetch_answer(answer: Result<Fetched, FetchError>) -> v1::Fetc
         next,
         is_damaged,
         high_watermark,
+        leader_epoch: leader_epoch.map(LeaderEpoch::get),
         records: records.into_iter().map(record).collect(),
     }
 }
@@ -101,6 +104,7 @@ pub(crate) fn fetch_answer(wire: v1::FetchAnswer) -> Result<Fetched, FetchError>
         next: Offset::new(wire.next),
         is_damaged: wire.is_damaged,
         high_watermark: Offset::new(wire.high_watermark),
+        leader_epoch: wire.leader_epoch.map(LeaderEpoch::new),
     })
 }
 
@@ -114,7 +118,14 @@ mod tests {
     fn reads_and_answers_arrive_as_they_were_sent() {
         use StartPosition::{Earliest, Latest, NewOnly};
         let starts = [NewOnly, Earliest, Latest, StartPosition::Offset(0), StartPosition::Timestamp(Timestamp::EPOCH)];
-        let goals = [FetchGoal::Position, FetchGoal::Records, FetchGoal::Few(2), FetchGoal::Wait(Duration::ZERO)];
+        let epoch = LeaderEpoch::new(6);
+        let goals = [
+            FetchGoal::EndOfEpoch(epoch),
+            FetchGoal::Position,
+            FetchGoal::Records,
+            FetchGoal::Few(2),
+            FetchGoal::Wait(Duration::ZERO),
+        ];
         for (start, goal) in starts.into_iter().zip(goals.into_iter().cycle()) {
             let (stream, partition) = (StreamName::new("s").unwrap(), PartitionId::new(3).unwrap());
             let isolation = if start == Latest { Isolation::ReadUncommitted } else { Isolation::ReadCommitted };
@@ -125,7 +136,8 @@ mod tests {
         let headers = vec![Header { name: "h".into(), value: "1".into() }];
         let record =
             Record { offset, time: Timestamp::from_nanos(5), key: Some("".into()), value: "v".into(), headers };
-        let fetched = Fetched { start, records: vec![record], next, is_damaged: true, high_watermark };
+        let fetched =
+            Fetched { start, records: vec![record], next, is_damaged: true, high_watermark, leader_epoch: Some(epoch) };
         for answer in [Ok(fetched), Err(FetchError::unavailable(&"no leader"))] {
             assert_eq!(fetch_answer(wire_fetch_answer(answer.clone())), answer);
         }

@@ -1,11 +1,13 @@
 //! Restores MQTT's sessions and retained messages, with the streams of their topics.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use liftbridge_mqtt_state::{
     LogPlace, MqttAnswer, MqttError, PartitionKey, Retained, RetainedRequest, SessionRequest, Sessions, StoredSession,
 };
+use liftbridge_types::LeaderEpoch;
 
 use super::plan::Plan;
 use super::queues::Restored;
@@ -26,6 +28,8 @@ impl MqttCalls<'_> {
         // Under another name, a stream has other topics or none.
         let mut streams = streams.clone();
         streams.retain(|name, (planned, _)| planned.stream.definition.name.as_str() == *name);
+        let mut sessions = Vec::from_iter(sessions.iter().flat_map(Sessions::all).cloned());
+        cut_to_epochs(plan, &streams, &mut sessions).await?;
         let sessions = sessions_for(plan, &streams, sessions);
         let old_names = BTreeSet::from_iter(plan.catalogue.streams.iter().map(|it| it.definition.name.as_str()));
         let retained = Vec::from_iter(retained.iter().flat_map(Retained::messages).filter(|routed| {
@@ -51,8 +55,30 @@ impl MqttCalls<'_> {
     }
 }
 
+/// A session learns that a log has lost its end only while it is connected. The restored log has no epochs to tell by.
+async fn cut_to_epochs(plan: &Plan, streams: &Restored<'_>, sessions: &mut [StoredSession]) -> Result<(), MqttError> {
+    let by_old_id =
+        BTreeMap::from_iter(streams.values().map(|(planned, _)| (planned.stream.id.get(), &planned.stream)));
+    let mut ends = BTreeMap::new();
+    for StoredSession { state, .. } in sessions {
+        for (partition, epoch) in std::mem::take(&mut state.epochs) {
+            let pointer = by_old_id.get(&partition.stream).and_then(|it| it.pointers.get(partition.partition as usize));
+            let Some(pointer) = pointer else { continue };
+            let offset = match ends.entry((partition, epoch)) {
+                Entry::Occupied(known) => *known.get(),
+                Entry::Vacant(unknown) => {
+                    let end = plan.archives.end_of_epoch(pointer, LeaderEpoch::new(epoch), pointer.end).await;
+                    *unknown.insert(end.map_err(MqttError::unavailable)?.get())
+                }
+            };
+            state.cut_at(LogPlace { partition, offset });
+        }
+    }
+    Ok(())
+}
+
 /// The sessions that read a restored stream, under its new id. A restore of all streams has all sessions.
-fn sessions_for(plan: &Plan, streams: &Restored<'_>, old: &[Sessions]) -> Vec<StoredSession> {
+fn sessions_for(plan: &Plan, streams: &Restored<'_>, mut sessions: Vec<StoredSession>) -> Vec<StoredSession> {
     let by_old_id = BTreeMap::from_iter(streams.values().map(|restored| (restored.0.stream.id.get(), restored)));
     let end_of = |key: PartitionKey| {
         let (planned, id) = by_old_id.get(&key.stream)?;
@@ -62,7 +88,6 @@ fn sessions_for(plan: &Plan, streams: &Restored<'_>, old: &[Sessions]) -> Vec<St
     let restored_queues =
         plan.catalogue.queues.iter().filter(|it| it.streams.keys().any(|it| streams.contains_key(it.as_str())));
     let shares = BTreeSet::from_iter(restored_queues.map(|queue| queue.name.as_str()));
-    let mut sessions = Vec::from_iter(old.iter().flat_map(Sessions::all).cloned());
     sessions.retain_mut(|StoredSession { opened, state, .. }| {
         state.cut_to(end_of);
         // The restored log may lack the messages that they stand for.

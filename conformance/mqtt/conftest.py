@@ -4,8 +4,9 @@ import pytest
 
 pytest.register_assert_rewrite("server", "devices", "mqtt_server")
 
-from devices import Device, Program
+from devices import HOUR, Device, Program
 from mqtt_server import MqttServer
+from packets import V5, Client
 from server import Cluster
 
 pytest_plugins = ["server_fixtures"]
@@ -52,6 +53,30 @@ def new_device(cleanup):
 def connect(new_device):
     """Makes clients that are connected to a server."""
     return lambda server, *arguments, **options: new_device(*arguments, **options).connect(server)
+
+
+@pytest.fixture
+def open_bare(cleanup):
+    """Makes clients on bare sockets that have sent nothing."""
+
+    def open_connection(server, version):
+        client = Client(server.mqtt_port, version)
+        cleanup.callback(client.close)
+        return client
+
+    return open_connection
+
+
+@pytest.fixture
+def connect_bare(open_bare):
+    """Makes clients on bare sockets that have a persistent session of version 5."""
+
+    def connect(server, client_id, login=None, **properties):
+        client = open_bare(server, V5)
+        properties = [("session_expiry", HOUR), *properties.items()]
+        return client.connect(client.encode.connect(client_id, clean=False, login=login, properties=properties))
+
+    return connect
 
 
 @pytest.fixture

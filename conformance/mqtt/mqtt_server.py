@@ -1,5 +1,9 @@
 """A server with listeners for MQTT, Kafka and NATS."""
 
+import os
+import signal
+from contextlib import contextmanager
+
 from server import DEADLINE, Server, run, wait_until
 
 
@@ -22,6 +26,16 @@ class MqttServer(Server):
     def crash_and_start(self):
         self.kill()
         self.start()
+
+    @contextmanager
+    def frozen(self):
+        """All threads of the server stand still within this block."""
+        self.process.send_signal(signal.SIGSTOP)
+        os.waitpid(self.process.pid, os.WUNTRACED)
+        try:
+            yield
+        finally:
+            self.process.send_signal(signal.SIGCONT)
 
     def fill(self, topic, values, stream="mqtt"):
         """Publishes many messages through gRPC."""

@@ -137,6 +137,7 @@ class Encoder:
         clean: bool = True,
         keep_alive: int = 0,
         will: Message | None = None,
+        login: tuple[str, str] | None = None,
         properties: Properties = (),
         flags: int = 0,
     ) -> bytes:
@@ -144,6 +145,9 @@ class Encoder:
         if will:
             flags |= 0x04 | will.qos << 3 | will.retain << 5
             payload += self.properties(will.properties) + string(will.topic) + string(will.payload)
+        if login:
+            flags |= 0xC0
+            payload += b"".join(map(string, login))
         header = string("MQTT") + bytes([self.version, flags | clean << 1]) + keep_alive.to_bytes(2)
         return frame(Kind.CONNECT, header + self.properties(properties) + payload)
 

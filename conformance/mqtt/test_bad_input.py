@@ -4,7 +4,7 @@ import time
 from dataclasses import replace
 
 import pytest
-from packets import NO_LOCAL, V3, V5, Client, Encoder, Kind, Message, ack, frame, string, varint
+from packets import NO_LOCAL, V3, V5, Encoder, Kind, Message, ack, frame, string, varint
 from server import GROWTH_MAX, MIB
 
 MALFORMED, PROTOCOL_ERROR, BAD_CLIENT_ID, SHUTTING_DOWN, BAD_METHOD = 0x81, 0x82, 0x85, 0x8B, 0x8C
@@ -18,15 +18,9 @@ both_versions = pytest.mark.parametrize("version", [V3, V5], ids=["3.1.1", "5"])
 
 
 @pytest.fixture
-def dial(server, cleanup):
+def dial(server, open_bare):
     """Opens connections that have sent nothing."""
-
-    def open_connection(version):
-        client = Client(server.mqtt_port, version)
-        cleanup.callback(client.close)
-        return client
-
-    return open_connection
+    return lambda version: open_bare(server, version)
 
 
 @pytest.fixture

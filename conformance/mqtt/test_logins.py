@@ -5,6 +5,7 @@ import subprocess
 import pytest
 from certificates import write_certificates
 from devices import BAD_LOGIN, HOUR, NOT_AUTHORIZED, UNSPECIFIED, V3, V5, VERSIONS
+from packets import Kind, Message
 from server import DEADLINE, run, wait_until
 
 ROOT, ADA, BOB = ((name, f"{name}-secret") for name in ["root", "ada", "bob"])
@@ -134,6 +135,23 @@ def test_a_revocation_withholds_messages(server, connect):
     assert present.payloads(1) == absent.resume(server).payloads(1) == ["own"]
     present.disconnect()
     server.listed("present", missed=1)
+
+
+def test_a_stored_qos_2_message_keeps_its_receipt_after_a_revocation(server, connect_bare):
+    message = Message("sensors/ada/temp", b"once", 2)
+    first = connect_bare(server, "meter", ADA)
+    first.send(first.encode.publish(message, 7))
+    assert first.expect(Kind.PUBREC, 7).codes == [0]
+    first.vanish()
+    server.admin("acl", "add", "ada", "--deny", "write", "--subject", "sensors.ada.temp")
+
+    second = connect_bare(server, "meter", ADA)
+    second.send(second.encode.publish(message, 7, duplicate=True))
+    assert second.expect(Kind.PUBREC, 7).codes == second.release(7).codes == [0]
+    # After the release, the same packet is a new message.
+    second.send(second.encode.publish(message, 7))
+    assert second.expect(Kind.PUBREC, 7).codes == [NOT_AUTHORIZED]
+    assert server.values("mqtt") == ["once"]
 
 
 def test_a_removed_user_is_disconnected(server, connect):

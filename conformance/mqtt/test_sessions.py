@@ -4,6 +4,7 @@ import time
 
 import pytest
 from devices import HOUR, SHUTTING_DOWN, VERSIONS, numbered
+from packets import Kind, Message
 from server import wait_until
 
 
@@ -38,6 +39,21 @@ def test_a_stalled_subscriber_delays_no_other(server, connect):
     assert quick.payloads(len(values)) == values
     stalled.client.loop_start()
     assert stalled.payloads(len(values)) == values
+
+
+def test_pings_and_acks_pass_the_pause_of_a_quota(server, connect, connect_bare):
+    server.admin("quotas", "set", "client", "meter", "--produce", "100")
+    meter = connect_bare(server, "meter", receive_maximum=1)
+    assert meter.subscribe({"cmd/#": 1}) == [1]
+    # The pause after this message is longer than any wait of a test.
+    meter.publish(Message("sensors/large", b"x" * 100_000, 1))
+    meter.send(meter.encode.publish(Message("sensors/held", b"", 1), 7))
+    meter.ping()
+    connect(server).publish("cmd/meter", "first", "second")
+    assert [meter.receive().payload for _ in range(2)] == [b"first", b"second"]
+    server.admin("quotas", "remove", "client", "meter", "--yes")
+    assert meter.expect(Kind.PUBACK, 7).codes == [0]
+    assert [it["key"] for it in server.messages("mqtt")] == ["sensors/large", "cmd/meter", "cmd/meter", "sensors/held"]
 
 
 def test_list_and_kick(server, connect, new_device):
@@ -75,6 +91,19 @@ def test_a_will_never_follows_the_return(server, new_device):
         meter.publish("state/meter", "online").vanish()
     new_device("meter", keep=HOUR).connect(server)
     assert server.values("mqtt") == ["online", "offline"] * 10
+
+
+def test_a_will_for_a_read_only_stream_makes_way_for_its_client(server, new_device):
+    meter = new_device("meter", keep=HOUR).with_will("state/meter", "offline").connect(server)
+    server.admin("streams", "set-readonly", "mqtt")
+    meter.vanish()
+    server.listed("meter", server=None)
+    assert not server.metric("liftbridge_mqtt_wills_refused_total")
+    assert meter.try_connect(server) == 0 and meter.session_present
+    assert server.metric("liftbridge_mqtt_wills_refused_total") == 1
+    server.admin("streams", "set-readonly", "mqtt", "--off")
+    meter.publish("state/meter", "online")
+    assert server.values("mqtt") == ["online"]
 
 
 def test_a_will_waits_for_its_delay_or_the_end_of_the_session(server, connect, new_device):

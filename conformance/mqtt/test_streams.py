@@ -156,3 +156,23 @@ def test_a_backup_has_sessions_and_retained_messages(new_server, connect, tmp_pa
     new.admin("restore", "--from", store, "--backup", "monday", "--yes")
     assert reader.resume(new).publish("sensors/oslo", "new").payloads(2) == ["waiting", "new"]
     assert connect(new).subscribe("config/#").receive() == ("config/unit", "celsius")
+
+
+def test_a_session_that_is_not_in_the_backup_skips_restored_messages(new_server, connect, tmp_path):
+    store = tmp_path / "store"
+    old, new = new_server("old"), new_server("new")
+    old.use_store(store)
+    old.start()
+    old.create("mqtt.cmd")
+    connect(old).publish("cmd/oslo", *numbered(3))
+    old.admin("backup", "create", "monday")
+    old.kill()
+
+    new.use_store(store)
+    new.start()
+    present, absent = (connect(new, name, keep=HOUR).subscribe("cmd/#") for name in ["present", "absent"])
+    absent.disconnect()
+    new.admin("restore", "--from", store, "--backup", "monday", "--streams", "mqtt.cmd", "--yes")
+    present.publish("cmd/oslo", "new")
+    assert new.values("mqtt.cmd") == [*numbered(3), "new"]
+    assert present.payloads(1) == absent.resume(new).payloads(1) == ["new"]

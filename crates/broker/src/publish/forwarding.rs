@@ -6,7 +6,8 @@
 //! leader must be answered before the next leader gets any. A broker that refuses a message because it does not
 //! lead has not stored it. Such a message returns to its place in the queue. But if a message behind it was stored,
 //! or may have been, it is refused and its publisher has to send it again. Any other answer goes to the publisher.
-//! A message waits for as long as its publisher waits for the answer, but only a few seconds at most.
+//! A message waits for as long as its publisher waits for the answer, but only a few seconds at most. A replaced leader
+//! has a short time for its last answers. If its disk hangs, it keeps its connections and never gives them.
 //!
 //! The queue can be held: while this broker gives the leadership to another one, messages published here wait in
 //! the queue, too.
@@ -25,16 +26,20 @@ use liftbridge_partition::{AdmissionPermit, Publish, PublishError, PublishReply}
 use liftbridge_types::LeaderEpoch;
 use tokio::time::Instant;
 
-use crate::broker::PublishCalls;
+use crate::broker::{Broker, PublishCalls};
 use crate::cluster::{CATCHING_UP_TIMEOUT, CallTimeout};
+use crate::node::Node;
 use crate::streams::LocalPartition;
-use crate::streams::forwarding_queue::{QueuedMessage, RETRY};
+use crate::streams::forwarding_queue::{Attempt, QueuedMessage, RETRY};
 
 /// How long a message waits for a leader if its publisher does not say how long it waits for the answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a message waits at most if its publisher does say. While it waits, it takes up room in the server's
 /// admission.
 const TIMEOUT_MAX: Duration = Duration::from_secs(10);
+/// How long a replaced leader may take for its last answers.
+const LAST_ANSWERS_TIMEOUT: Duration = Duration::from_secs(2);
+
 impl PublishCalls<'_> {
     /// Puts an admitted message into the queue for the leader of its partition, behind earlier messages. A message
     /// that came `under` a leadership of this broker is refused if that leadership is over. Never waits.
@@ -61,15 +66,32 @@ impl PublishCalls<'_> {
         }
     }
 
+    /// Limits the wait for the earlier leaders of a partition.
+    pub(crate) fn on_leader_changed(self, partition: &Arc<LocalPartition>) {
+        if partition.forwarding().is_idle() {
+            return;
+        }
+        let node = Arc::downgrade(self.node);
+        let epoch = partition.leader_epoch();
+        let partition = Arc::downgrade(partition);
+        self.node.runtime.spawn(async move {
+            if let Some(node) = Node::after(&node, LAST_ANSWERS_TIMEOUT).await
+                && let Some(partition) = partition.upgrade()
+            {
+                partition.forwarding().abandon_before(epoch);
+                Broker::of(node).publishing().move_line(&partition);
+            }
+        });
+    }
+
     /// Hands over every message that can be handed over now.
     pub(crate) fn move_line(self, partition: &Arc<LocalPartition>) {
         let is_retry_due = loop {
             match partition.forwarding().take(partition.leadership()) {
                 Ok((leader, taken)) if leader == self.node.member.id => return self.publish_taken(partition, taken),
                 Ok((leader, taken)) => {
-                    for (ticket, held) in taken {
-                        let request = held.request.clone();
-                        self.node.member.peers.publish(&leader, request, self.settling(partition, ticket, held));
+                    for Attempt { ticket, request, .. } in taken {
+                        self.node.member.peers.publish(&leader, request, self.settling(partition, ticket));
                     }
                     // Messages that came in the meantime are still queued. The next round of this loop takes them.
                     partition.forwarding().moved();
@@ -88,16 +110,13 @@ impl PublishCalls<'_> {
     }
 
     /// Publishes queued messages on this broker, which has become the leader while they waited.
-    fn publish_taken(self, partition: &Arc<LocalPartition>, taken: Vec<(u64, QueuedMessage)>) {
+    fn publish_taken(self, partition: &Arc<LocalPartition>, taken: Vec<Attempt>) {
         let (broker, partition) = (self.broker.clone(), Arc::clone(partition));
         self.node.runtime.spawn(async move {
             let caught_up_by = Instant::now() + CATCHING_UP_TIMEOUT;
-            for (ticket, held) in taken {
-                let (request, permit, end) = (held.request.clone(), held.permit.clone(), caught_up_by.min(held.end));
-                broker
-                    .publishing()
-                    .publish_here(request, broker.publishing().settling(&partition, ticket, held), permit, end)
-                    .await;
+            for Attempt { ticket, request, permit, end } in taken {
+                let reply = broker.publishing().settling(&partition, ticket);
+                broker.publishing().publish_here(request, reply, permit, caught_up_by.min(end)).await;
             }
             partition.forwarding().moved();
             broker.publishing().move_line(&partition);
@@ -117,7 +136,7 @@ impl PublishCalls<'_> {
     }
 
     /// The reply for a message that is handed over: puts it back into the queue if it was not stored.
-    fn settling(self, partition: &Arc<LocalPartition>, ticket: u64, held: QueuedMessage) -> PublishReply {
+    fn settling(self, partition: &Arc<LocalPartition>, ticket: u64) -> PublishReply {
         let (broker, partition) = (self.broker.clone(), Arc::clone(partition));
         PublishReply::calling(move |outcome| {
             // The other server is stopping, so it leads no more. The message can go to the next leader.
@@ -127,7 +146,7 @@ impl PublishCalls<'_> {
                 }
                 outcome => outcome,
             };
-            if partition.forwarding().settle(ticket, held, outcome) {
+            if partition.forwarding().settle(ticket, outcome) {
                 broker.publishing().move_line(&partition);
             }
         })
@@ -141,7 +160,6 @@ mod tests {
     use liftbridge_types::{BrokerId, Offset, SettingOverrides, StreamName, Subject};
 
     use super::*;
-    use crate::broker::Broker;
     use crate::config::BrokerConfig;
     use crate::requests::{CreateStream, ReplicationFactor, Shutdown};
     use crate::streams::forwarding_queue::tests::held;
@@ -202,7 +220,10 @@ mod tests {
         for (offset, refusal) in [PublishError::NotLeader, PublishError::ShuttingDown].into_iter().enumerate() {
             let (held, outcome) = held();
             let partition = broker.publishing().target(&held.request.stream, held.request.partition).unwrap().partition;
-            let reply = broker.publishing().settling(&partition, 0, held);
+            assert!(partition.forwarding().enter(held, true).is_ok());
+            let (_, taken) = partition.forwarding().take(partition.leadership()).unwrap();
+            partition.forwarding().moved();
+            let reply = broker.publishing().settling(&partition, taken[0].ticket);
             // Log workers are not threads of the runtime.
             std::thread::spawn(move || reply.answer(Err(refusal))).join().unwrap();
             assert_eq!(outcome.await.unwrap().map(|acked| acked.offset), Ok(Offset::new(offset as u64)));

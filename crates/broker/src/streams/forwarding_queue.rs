@@ -30,8 +30,8 @@ struct Line {
     next_ticket: u64,
     /// By ticket. Tickets are in the order in which the messages came.
     waiting: BTreeMap<u64, QueuedMessage>,
-    /// How many messages were handed over and are not answered yet.
-    under_way: usize,
+    /// The messages that were handed over and are not answered yet, by ticket.
+    under_way: BTreeMap<u64, QueuedMessage>,
     /// The leadership that has got them.
     epoch: LeaderEpoch,
     /// Every message before this ticket was handed over at least once.
@@ -60,8 +60,16 @@ pub(crate) struct QueuedMessage {
     pub(crate) end: Instant,
 }
 
-/// Messages by ticket, and the leader that gets them.
-pub(crate) type Taken = (BrokerId, Vec<(u64, QueuedMessage)>);
+/// A copy of a message for its leader. The queue keeps the reply, so it can answer if that leader never does.
+pub(crate) struct Attempt {
+    pub(crate) ticket: u64,
+    pub(crate) request: Publish,
+    pub(crate) permit: AdmissionPermit,
+    pub(crate) end: Instant,
+}
+
+/// A leader, and the messages that it gets.
+pub(crate) type Taken = (BrokerId, Vec<Attempt>);
 
 impl Forwarding {
     /// Whether the queue is empty, not held, and every message of it answered. Then a new message need not queue.
@@ -118,10 +126,11 @@ impl Forwarding {
     /// Takes the outcome of a message that was handed over. A message that was not stored returns to the queue,
     /// unless its time is over. Any other outcome goes to the publisher. Returns whether no message is under way
     /// any more.
-    pub(crate) fn settle(&self, ticket: u64, held: QueuedMessage, outcome: PublishOutcome) -> bool {
+    pub(crate) fn settle(&self, ticket: u64, outcome: PublishOutcome) -> bool {
         let mut line = self.line.lock();
-        line.under_way = line.under_way.saturating_sub(1);
-        let is_settled = line.under_way == 0;
+        // An abandoned message has its answer already.
+        let Some(held) = line.under_way.remove(&ticket) else { return false };
+        let is_settled = line.under_way.is_empty();
         let was_not_stored = matches!(outcome, Err(PublishError::NotLeader));
         if !was_not_stored {
             line.overtaken_end = line.overtaken_end.max(ticket);
@@ -135,6 +144,18 @@ impl Forwarding {
             held.reply.answer(outcome);
         }
         is_settled
+    }
+
+    /// Stops waiting for a leader from before this epoch. It may have stored its messages, so none is sent again. The
+    /// caller has to call `PublishCalls::move_line` afterwards.
+    pub(crate) fn abandon_before(&self, epoch: LeaderEpoch) {
+        let mut line = self.line.lock();
+        let Some(&last) = line.under_way.keys().next_back().filter(|_| line.epoch < epoch) else { return };
+        let abandoned = std::mem::take(&mut line.under_way);
+        line.overtaken_end = line.overtaken_end.max(last);
+        self.is_busy.store(line.is_busy(), Ordering::Release);
+        drop(line);
+        abandoned.into_values().for_each(|held| held.reply.answer(Err(PublishError::LeaderLost)));
     }
 
     /// Takes the messages that can be handed over now, with the leader that gets them. If there are none, `Err`
@@ -167,7 +188,7 @@ impl Forwarding {
 impl Line {
     /// Whether a new message has to wait in the queue.
     fn is_busy(&self) -> bool {
-        self.holders > 0 || self.under_way > 0 || !self.waiting.is_empty()
+        self.holders > 0 || !self.under_way.is_empty() || !self.waiting.is_empty()
     }
 
     /// Removes the messages to refuse: their leadership is over, their time is over, or a message behind them may
@@ -185,7 +206,7 @@ impl Line {
         let Some(first) = self.waiting.first_key_value().map(|(ticket, _)| *ticket) else { return Err(false) };
         // A message that returned to the queue waits until those behind it are answered: one of them may have been
         // stored.
-        if self.under_way > 0 && (self.epoch != epoch || first < self.taken_end) {
+        if !self.under_way.is_empty() && (self.epoch != epoch || first < self.taken_end) {
             return Err(false);
         }
         let is_early = self.not_before.is_some_and(|not_before| now < not_before);
@@ -193,9 +214,12 @@ impl Line {
             return Err(!std::mem::replace(&mut self.is_retry_planned, true));
         };
         self.not_before = None;
-        self.waiting.values_mut().for_each(|held| held.request.forwarded_to = Some(epoch));
-        let taken: Vec<(u64, QueuedMessage)> = std::mem::take(&mut self.waiting).into_iter().collect();
-        self.under_way += taken.len();
+        let mut taken = Vec::with_capacity(self.waiting.len());
+        for (ticket, mut held) in std::mem::take(&mut self.waiting) {
+            held.request.forwarded_to = Some(epoch);
+            taken.push(Attempt { ticket, request: held.request.clone(), permit: held.permit.clone(), end: held.end });
+            self.under_way.insert(ticket, held);
+        }
         self.taken_end = self.next_ticket;
         self.epoch = epoch;
         self.is_moving = true;
@@ -206,7 +230,7 @@ impl Line {
 impl fmt::Debug for Forwarding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let line = self.line.lock();
-        let (waiting, under_way) = (line.waiting.len(), line.under_way);
+        let (waiting, under_way) = (line.waiting.len(), line.under_way.len());
         f.debug_struct("Forwarding").field("waiting", &waiting).field("under_way", &under_way).finish()
     }
 }
@@ -250,7 +274,7 @@ pub(crate) mod tests {
 
     fn tickets(taken: &Result<Taken, bool>) -> Result<Vec<u64>, bool> {
         let taken = taken.as_ref().map_err(|is_retry_due| *is_retry_due);
-        taken.map(|(_, taken)| taken.iter().map(|(ticket, _)| *ticket).collect())
+        taken.map(|(_, taken)| taken.iter().map(|attempt| attempt.ticket).collect())
     }
 
     #[test]
@@ -262,6 +286,24 @@ pub(crate) mod tests {
         assert_eq!(tickets(&forwarding.take(leader())), Err(false));
         forwarding.moved();
         assert_eq!(tickets(&forwarding.take(leader())), Ok(vec![1]));
+    }
+
+    #[test]
+    fn a_replaced_leader_that_never_answers_does_not_hold_up_the_next_one() {
+        let forwarding = Forwarding::default();
+        let next_leader = || (Some(BrokerId::new("b").unwrap()), LeaderEpoch::new(2));
+        let mut first = enter(&forwarding);
+        assert_eq!(tickets(&forwarding.take(leader())), Ok(vec![0]));
+        forwarding.moved();
+        let mut second = enter(&forwarding);
+        assert_eq!(tickets(&forwarding.take(next_leader())), Err(false));
+
+        forwarding.abandon_before(LeaderEpoch::new(2));
+        assert_eq!(first.try_recv().unwrap().unwrap_err(), PublishError::LeaderLost);
+        assert!(!forwarding.settle(0, Err(PublishError::NotLeader)), "a late answer changes nothing");
+        assert_eq!(tickets(&forwarding.take(next_leader())), Ok(vec![1]));
+        forwarding.abandon_before(LeaderEpoch::new(2));
+        assert!(second.try_recv().is_err(), "the present leader may take its time");
     }
 
     /// The next leader has the message from its own subscription, unless the message came before that leader was
@@ -289,13 +331,12 @@ pub(crate) mod tests {
     fn a_message_that_was_not_stored_waits_until_the_outcome_of_those_behind_it_is_known() {
         let forwarding = Forwarding::default();
         let (mut first, _second) = (enter(&forwarding), enter(&forwarding));
-        let Ok((_, mut taken)) = forwarding.take(leader()) else { panic!("there are two to be taken") };
+        assert_eq!(tickets(&forwarding.take(leader())), Ok(vec![0, 1]));
         forwarding.moved();
-        let (second, first_held) = (taken.pop().unwrap(), taken.pop().unwrap());
-        assert!(!forwarding.settle(first_held.0, first_held.1, Err(PublishError::NotLeader)));
+        assert!(!forwarding.settle(0, Err(PublishError::NotLeader)));
         forwarding.line.lock().not_before = None;
         assert_eq!(tickets(&forwarding.take(leader())), Err(false));
-        assert!(forwarding.settle(second.0, second.1, Err(PublishError::Closed)), "it may have been stored");
+        assert!(forwarding.settle(1, Err(PublishError::Closed)), "it may have been stored");
         assert_eq!(tickets(&forwarding.take(leader())), Err(false));
         assert_eq!(first.try_recv().unwrap().unwrap_err(), PublishError::NotLeader, "it was overtaken");
     }
@@ -309,8 +350,8 @@ pub(crate) mod tests {
             forwarding.moved();
             let is_overtaken = behind_it != PublishError::NotLeader;
             let outcomes = [PublishError::NotLeader, behind_it];
-            for ((ticket, held), outcome) in taken.into_iter().zip(outcomes) {
-                forwarding.settle(ticket, held, Err(outcome));
+            for (attempt, outcome) in taken.into_iter().zip(outcomes) {
+                forwarding.settle(attempt.ticket, Err(outcome));
             }
             assert_eq!(
                 tickets(&forwarding.take((None, LeaderEpoch::new(2)))),

@@ -11,6 +11,7 @@ use tokio::task::consume_budget;
 
 use super::alter::alter;
 use super::leader_changes::LeaderChanges;
+use crate::broker::Broker;
 use crate::node::Node;
 use crate::own_streams::read_ahead;
 use crate::streams::{LocalPartition, LocalStream, replica_assignment};
@@ -84,7 +85,7 @@ async fn place(
     if let Some(replica) = partition.former_replica() {
         replica.published_state().show_archived(agreed.archived());
         let taken = replica.set_assignment(node.replicas.assignment(&stream.name, agreed), node.member.incarnation());
-        partition.set_replica_assignment(replica_assignment(agreed));
+        set_assignment(node, partition, agreed);
         if partition.leading_replica().is_none() {
             node.group_readers.send_away((stream.id, partition.route().partition));
         } else {
@@ -104,8 +105,16 @@ async fn place(
             Err(error) => tracing::error!(%error, "a replica was not opened"),
         }
     }
-    partition.set_replica_assignment(replica_assignment(agreed));
+    set_assignment(node, partition, agreed);
     None
+}
+
+fn set_assignment(node: &Arc<Node>, partition: &Arc<LocalPartition>, agreed: &AgreedPartition) {
+    let has_new_leader = partition.leader_epoch() != agreed.leader_epoch;
+    partition.set_replica_assignment(replica_assignment(agreed));
+    if has_new_leader {
+        Broker::of(Arc::clone(node)).publishing().on_leader_changed(partition);
+    }
 }
 
 /// Brings a stream that is already here to its committed state, whatever has changed.

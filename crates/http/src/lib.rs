@@ -42,6 +42,7 @@ mod serve;
 #[cfg(test)]
 mod tests;
 mod under_way;
+mod websocket_bytes;
 
 pub use browsers::{InvalidOrigin, Origin};
 pub use console::ConsoleConfig;

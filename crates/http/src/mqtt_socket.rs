@@ -5,24 +5,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
-use axum::extract::{FromRequestParts as _, Request};
+use axum::body::Body;
+use axum::extract::Request;
 use axum::response::Response;
 use axum::routing::get;
-use bytes::BytesMut;
 use futures_util::future::BoxFuture;
-use futures_util::{SinkExt as _, StreamExt as _};
+use http::header::{HeaderValue, SEC_WEBSOCKET_PROTOCOL};
+use hyper_util::rt::TokioIo;
 use liftbridge_gate::GateSession;
-use liftbridge_listener::ThrottleHandle;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
+use tokio::io::DuplexStream;
+use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body;
 
 use crate::context::Api;
 use crate::refusal::{Code, Refusal};
 use crate::under_way::ConnectionInUse;
+use crate::websocket_bytes::{BUFFER_BYTES, carry};
 
-const BUFFER_BYTES: usize = 8 * 1024;
-/// What a frame may have besides the largest message.
-const FRAME_SLACK_BYTES: usize = 64 * 1024;
+const SUBPROTOCOL: &str = "mqtt";
 /// How long a client may take for the last packets.
 const FAREWELL_TIME: Duration = Duration::from_secs(1);
 
@@ -41,61 +40,35 @@ impl Debug for ServeMqtt {
 /// The route needs the HTTP API. Otherwise a port that was opened for probes would get around MQTT's own TLS.
 pub(super) fn routes(api: Option<Arc<Api>>, mqtt: Option<ServeMqtt>) -> Router {
     let handler = async move |request: Request| match api.zip(mqtt) {
-        Some((api, mqtt)) => upgrade(api, mqtt, request).await,
+        Some((api, mqtt)) => upgrade(&api, mqtt, request),
         None => Err(Refusal::new(Code::NotFound, "MQTT over WebSocket needs `mqtt.listen` and `http.api: on`")),
     };
     Router::new().route("/mqtt", get(handler))
 }
 
-async fn upgrade(api: Arc<Api>, mqtt: ServeMqtt, request: Request) -> Result<Response, Refusal> {
+fn upgrade(api: &Api, mqtt: ServeMqtt, mut request: Request) -> Result<Response, Refusal> {
     if !api.browsers.has_own_origin(&request) {
         api.browsers.admit(&request)?;
     }
-    let (mut head, _) = request.into_parts();
-    let upgrade = WebSocketUpgrade::from_request_parts(&mut head, &()).await;
-    let upgrade = upgrade.map_err(|rejection| Refusal::bad_parameter(rejection.body_text()))?;
-    let gate_session = head.extensions.remove::<GateSession>().ok_or_else(Refusal::stopping)?;
-    let in_use = head.extensions.remove::<ConnectionInUse>();
-    let throttle = head.extensions.remove::<ThrottleHandle>().unwrap_or_default();
-    let frame_bytes_max = api.message_bytes_max + FRAME_SLACK_BYTES;
-    let upgrade = upgrade.protocols(["mqtt"]).read_buffer_size(BUFFER_BYTES).write_buffer_size(0);
-    Ok(upgrade.max_message_size(frame_bytes_max).max_frame_size(frame_bytes_max).on_upgrade(async move |socket| {
+    let response = create_response_with_body(&request, Body::empty);
+    let mut response = response.map_err(|error| Refusal::bad_parameter(error.to_string()))?;
+    let offers = request.headers().get_all(SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|value| value.to_str().ok());
+    if offers.flat_map(|list| list.split(',')).any(|name| name.trim() == SUBPROTOCOL) {
+        response.headers_mut().insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(SUBPROTOCOL));
+    }
+    let gate_session = request.extensions_mut().remove::<GateSession>().ok_or_else(Refusal::stopping)?;
+    let in_use = request.extensions_mut().remove::<ConnectionInUse>();
+    let upgrade = hyper::upgrade::on(request);
+    tokio::spawn(async move {
         let _in_use = in_use;
-        throttle.count_messages(gate_session.claim());
+        let Ok(socket) = upgrade.await else { return };
         let (near, far) = tokio::io::duplex(BUFFER_BYTES);
         let mut serving = mqtt.0(far, gate_session);
-        let mut carrying = Box::pin(carry(socket, near, &throttle));
+        let mut carrying = Box::pin(carry(TokioIo::new(socket), near));
         tokio::select! {
             () = &mut serving => drop(tokio::time::timeout(FAREWELL_TIME, carrying).await),
             () = &mut carrying => serving.await,
         }
-    }))
-}
-
-/// Carries bytes both ways, until the listener has closed its end and the client has answered that.
-async fn carry(socket: WebSocket, pipe: DuplexStream, throttle: &ThrottleHandle) {
-    let (mut to_client, mut from_client) = socket.split();
-    let (mut from_listener, mut to_listener) = tokio::io::split(pipe);
-    let inward = async {
-        while let Some(Ok(frame)) = from_client.next().await {
-            match frame {
-                Message::Binary(bytes) if to_listener.write_all(&bytes).await.is_ok() => throttle.on_message(),
-                Message::Ping(_) | Message::Pong(_) => {}
-                _ => break,
-            }
-        }
-        let _ = to_listener.shutdown().await;
-    };
-    let outward = async {
-        let mut buffer = BytesMut::with_capacity(BUFFER_BYTES);
-        while from_listener.read_buf(&mut buffer).await.is_ok_and(|count| count > 0)
-            && to_client.send(Message::Binary(buffer.split().freeze())).await.is_ok()
-        {
-            buffer.reserve(BUFFER_BYTES);
-        }
-        let _ = to_client.close().await;
-        // A listener that cannot write its answers would not read the last packets of a client that has left.
-        let _ = tokio::io::copy(&mut from_listener, &mut tokio::io::sink()).await;
-    };
-    tokio::join!(inward, outward);
+    });
+    Ok(response)
 }

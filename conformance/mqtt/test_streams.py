@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import time
 
 import httpx
 import nats
@@ -148,11 +149,14 @@ def test_a_backup_has_sessions_and_retained_messages(new_server, connect, tmp_pa
     reader.disconnect()
     old.listed("reader", server=None)
     connect(old).publish("sensors/oslo", "waiting").publish("config/unit", "celsius", retain=True)
+    connect(old).publish("config/brief", "expires before the restore", retain=True, MessageExpiryInterval=3)
+    expires_at = time.monotonic() + 3
     old.admin("backup", "create", "monday")
     old.kill()
 
     new.use_store(store)
     new.start()
+    time.sleep(max(0, expires_at - time.monotonic()))
     new.admin("restore", "--from", store, "--backup", "monday", "--yes")
     assert reader.resume(new).publish("sensors/oslo", "new").payloads(2) == ["waiting", "new"]
     assert connect(new).subscribe("config/#").receive() == ("config/unit", "celsius")

@@ -121,9 +121,9 @@ impl Retained {
         Ok(MqttAnswer::Done)
     }
 
-    /// All messages that have not expired.
-    pub fn messages(&self) -> impl Iterator<Item = RoutedMessage> {
-        self.table.range(..).filter_map(|stored| stored.at(self.now))
+    /// All messages that have not expired at this time. A table from a backup does not know the time.
+    pub fn messages_at(&self, now: Millis) -> impl Iterator<Item = RoutedMessage> {
+        self.table.range(..).filter_map(move |stored| stored.at(now))
     }
 
     fn put(&mut self, routed: RoutedMessage) -> Result<(), MqttError> {
@@ -220,10 +220,10 @@ mod tests {
         retained.put(message("deleted", "")).unwrap();
         retained.put(message("replaced", "new")).unwrap();
         let left =
-            Vec::from_iter(reloaded(&mut retained, 2000).messages().map(|it| it.message.properties.expiry_seconds));
+            Vec::from_iter(reloaded(&mut retained, 0).messages_at(2000).map(|it| it.message.properties.expiry_seconds));
         assert_eq!(left, [Some(3), None]);
         retained.pass_time(5000);
-        assert_eq!(Vec::from_iter(reloaded(&mut retained, 0).messages()), [message("replaced", "new")]);
+        assert_eq!(Vec::from_iter(reloaded(&mut retained, 0).messages_at(0)), [message("replaced", "new")]);
     }
 
     #[test]

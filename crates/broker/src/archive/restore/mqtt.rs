@@ -32,7 +32,8 @@ impl MqttCalls<'_> {
         cut_to_epochs(plan, &streams, &mut sessions).await?;
         let sessions = sessions_for(plan, &streams, sessions);
         let old_names = BTreeSet::from_iter(plan.catalogue.streams.iter().map(|it| it.definition.name.as_str()));
-        let retained = Vec::from_iter(retained.iter().flat_map(Retained::messages).filter(|routed| {
+        let now = self.now().as_nanos() / 1_000_000;
+        let retained = Vec::from_iter(retained.iter().flat_map(|table| table.messages_at(now)).filter(|routed| {
             let stream = routed.streams.find(&routed.message.topic, |name| old_names.get(name));
             stream.is_some_and(|name| streams.contains_key(name))
         }));

@@ -150,3 +150,37 @@ impl Input {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use liftbridge_pool::{Pool, Purpose};
+    use tokio::io::AsyncReadExt;
+
+    use super::*;
+
+    const FIRST: &[u8] = b"\x30\x04\x00\x01t1";
+    const SECOND: &[u8] = b"\x30\x04\x00\x01t2";
+    const PINGREQ: &[u8] = b"\xC0\x00";
+    const PUBACK: &[u8] = b"\x40\x02\x00\x07";
+    const DISCONNECT: &[u8] = b"\xE0\x00";
+
+    #[test]
+    fn pings_and_acks_overtake_wherever_the_bytes_are_split() {
+        let bytes = [FIRST, PINGREQ, SECOND, PUBACK, DISCONNECT].concat();
+        let pool = Pool::of_bytes(Purpose { label: "test", refusal: "full" }, 1 << 20);
+        let part = |bytes: &[u8]| std::io::Cursor::new(bytes.to_vec());
+        for split in 1..bytes.len() {
+            let socket = part(&bytes[..split]).chain(part(&bytes[split..]));
+            let mut input = Input::new(socket, pool.claim(None), Duration::from_secs(1));
+            let mut overtaking = Vec::new();
+            while input.read_ahead().now_or_never().unwrap().is_ok() {
+                overtaking.extend(input.take_overtaking());
+            }
+            assert_eq!(overtaking, [PINGREQ, PUBACK]);
+            for expected in [Some(FIRST), Some(SECOND), Some(DISCONNECT), None] {
+                assert_eq!(input.next_packet().unwrap(), expected);
+            }
+        }
+    }
+}

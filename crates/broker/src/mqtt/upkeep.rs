@@ -32,6 +32,10 @@ const WILLS_REFUSED: &str = "liftbridge_mqtt_wills_refused_total";
 pub(crate) async fn maintain_sessions(node: Weak<Node>) {
     metrics::describe_counter!(WILLS_REFUSED, "Wills of MQTT's clients that their stream or a table has refused.");
     let mut comparing = JoinSet::new();
+    // Otherwise the first tick would hide a pause before it.
+    if let Some(node) = node.upgrade() {
+        node.mqtt_connections.pauses.write().on_tick(Instant::now());
+    }
     for tick in 1.. {
         let Some(broker) = Node::after(&node, TICK).await.map(Broker::of) else { return };
         broker.node.mqtt_connections.pauses.write().on_tick(Instant::now());
@@ -82,7 +86,8 @@ fn is_read_only(error: &TopicError) -> bool {
 }
 
 fn is_transient(error: &TopicError) -> bool {
-    error.kind().passes() || is_read_only(error)
+    // Either another leader has dealt with a fenced will, and this one stops soon, or an earlier leader has answered.
+    error.kind().passes() || is_read_only(error) || matches!(error, TopicError::Table(MqttError::Fenced))
 }
 
 impl MqttCalls<'_> {
@@ -127,11 +132,8 @@ impl MqttCalls<'_> {
         let request = Authorized::internal(self.route(streams, &message.topic, None, stored));
         // Present subscribers get the will even if the table has no room for it.
         let retained = if message.retain { self.retain(&request, connection, will.clone()).await } else { Ok(()) };
-        match &retained {
-            // Another leader has dealt with this will.
-            Err(TopicError::Table(MqttError::Fenced)) => return Ok(()),
-            Err(error) if is_transient(error) => return retained,
-            _ => {}
+        if retained.as_ref().is_err_and(is_transient) {
+            return retained;
         }
         let (reply, outcome) = PublishReply::one();
         self.broker.publishing().publish(request, reply).await;

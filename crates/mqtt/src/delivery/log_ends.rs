@@ -34,6 +34,11 @@ pub(super) struct LogEnds {
 impl TopicPartition {
     pub(super) async fn ends(&self, seen: Option<Seen>) -> Result<LogEnds, FetchError> {
         let fetched = self.end_of_epoch(seen.unwrap_or(Seen { epoch: u64::MAX, end: u64::MAX })).await?;
+        if fetched.is_damaged {
+            return Err(FetchError::unavailable(
+                &"damage hides what its leader has kept: repair or trim the partition",
+            ));
+        }
         let epoch = fetched.leader_epoch.map(LeaderEpoch::get).filter(|epoch| seen.is_none_or(|it| it.epoch <= *epoch));
         let epoch = epoch.ok_or_else(|| FetchError::unavailable(&LEADER_CHANGES))?;
         Ok(LogEnds { epoch, committed: fetched.high_watermark.get(), unchanged: fetched.next.get() })

@@ -15,6 +15,8 @@ use super::topic_partition::LoggedMessage;
 use crate::metrics::CATCH_UP_RECORDS;
 
 const READ_RECORDS_MAX: u32 = 4096;
+/// So many reads may a session index in one turn, while it finds nothing. Every waiting session runs after each turn.
+const SCANS_IN_A_ROW_MAX: usize = 16;
 
 /// What a step has found.
 #[derive(Debug, Default)]
@@ -80,14 +82,31 @@ fn leader_changes(tail: &Tail) -> String {
 
 async fn search(tail: &Tail, position: u64, filters: &[Filter]) -> Result<Found, String> {
     let query = Query::new(filters);
-    let step_now = || tail.index.read().step_at(position, &query);
-    let mut step = step_now();
-    let mut _scan = None;
-    if matches!(step, Step::Scan(_)) {
-        let turn = tail.scans.acquire().await;
-        step = step_now();
-        _scan = matches!(step, Step::Scan(_)).then_some(turn);
+    let step_at = |position| tail.index.read().step_at(position, &query);
+    let is_scan = |step| matches!(step, Step::Scan(_));
+    let mut step = step_at(position);
+    let mut turn = None;
+    if is_scan(step) {
+        let permit = tail.scans.acquire().await;
+        step = step_at(position);
+        turn = is_scan(step).then_some(permit);
     }
+    let mut found = take_step(tail, position, step, filters).await?;
+    for _ in 1..SCANS_IN_A_ROW_MAX {
+        let has_only_moved = found.next > position && found.messages.is_empty() && found.missed == 0;
+        if turn.is_none() || !has_only_moved || Some(found.next) >= tail.next() {
+            break;
+        }
+        // The session meets a failure again in its next step.
+        match take_step(tail, found.next, step_at(found.next), filters).await {
+            Ok(further) if further.next > found.next => found = further,
+            _ => break,
+        }
+    }
+    Ok(found)
+}
+
+async fn take_step(tail: &Tail, position: u64, step: Step, filters: &[Filter]) -> Result<Found, String> {
     let end = match step {
         Step::Skip(next) => return Ok(Found { next, ..Found::default() }),
         Step::Read(end) | Step::Scan(end) => end,

@@ -72,6 +72,10 @@ impl Mailbox {
         Self { contents: Mutex::new(contents), filled: Notify::new() }
     }
 
+    pub(super) fn is_at_tail(&self, partition: PartitionKey) -> bool {
+        matches!(self.contents.lock().cursors.get(&partition), Some(Cursor::AtTail(..)))
+    }
+
     /// Takes a message from the tail, once however many filters match. Returns `false` if the session is behind.
     pub(super) fn offer(&self, tail: TailId, message: &Arc<LoggedMessage>) -> bool {
         let place = message.place;

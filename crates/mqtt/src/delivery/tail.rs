@@ -275,8 +275,12 @@ impl Tail {
                 self.add_to_index(block);
             }
             if let Some(subject) = topic.and_then(|topic| subject_of(&topic).ok()) {
-                let message = std::cell::LazyCell::new(|| self.partition.message_of(&record));
+                let mut message = None;
                 tree.find(&subject, |route| {
+                    // Sessions that are behind read the record by themselves.
+                    if message.is_none() && route.mailbox.is_at_tail(self.partition.key) {
+                        message = self.partition.message_of(&record);
+                    }
                     message.iter().for_each(|message| _ = route.mailbox.offer(self.id, message));
                     true
                 });

@@ -116,7 +116,7 @@ impl Query {
 }
 
 /// What a session has to do at its position.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     /// Nothing before this offset is for it.
     Skip(u64),

@@ -39,11 +39,11 @@ var (
 func main() {
 	flag.Parse()
 	steps := map[string]func() report{"fan-in": fanIn, "fan-out": fanOut, "capacity": capacity, "idle": idle,
-		"leave": leave, "fill": fill, "return": comeBack}
+		"publish": publishOnly, "leave": leave, "fill": fill, "return": comeBack}
 	step, known := steps[flag.Arg(0)]
 	if !known || *address == "" || *serverProcess == 0 {
 		fmt.Fprintln(os.Stderr, "usage: paho -address HOST:PORT -server-process PID [flags] "+
-			"fan-in|fan-out|capacity|idle|leave|fill|return")
+			"fan-in|publish|fan-out|capacity|idle|leave|fill|return")
 		os.Exit(2)
 	}
 	time.AfterFunc(stepTimeMax, func() { check(fmt.Errorf("the step has not ended within %v", stepTimeMax)) })
@@ -63,22 +63,43 @@ func fanIn() report {
 	var arrived arrivals
 	subscriber := connect(options("subscriber", 0).SetDefaultPublishHandler(arrived.note))
 	subscribe(subscriber, "sensors/#", 1)
-	clients := connectAll(func(number int) mqtt.Client { return connect(options("publisher", number)) })
+	clients := connectPublishers()
 	meter := startMeter()
-	inParallel(len(clients), len(clients), func(number int) {
-		sender := publisher{client: clients[number], qos: 1, window: deviceWindow}
-		topic := fmt.Sprint("sensors/", number)
-		for time.Since(meter.begun) < *duration {
-			sender.publish(topic)
-		}
-		sender.flush()
-	})
-	publishTime := time.Since(meter.begun)
+	publishTime := publishFromAll(clients)
 	arrived.await(published.Load(), silenceMax)
 	result := meter.reportWith(&arrived)
 	result.PublishSeconds = publishTime.Seconds()
 	disconnect(append(clients, subscriber))
 	return result
+}
+
+// publishOnly is fanIn without the subscriber.
+func publishOnly() report {
+	clients := connectPublishers()
+	meter := startMeter()
+	publishTime := publishFromAll(clients)
+	result := meter.report()
+	result.PublishSeconds = publishTime.Seconds()
+	disconnect(clients)
+	return result
+}
+
+func connectPublishers() []mqtt.Client {
+	return connectAll(func(number int) mqtt.Client { return connect(options("publisher", number)) })
+}
+
+// publishFromAll returns the time until the last ack.
+func publishFromAll(clients []mqtt.Client) time.Duration {
+	begun := time.Now()
+	inParallel(len(clients), len(clients), func(number int) {
+		sender := publisher{client: clients[number], qos: 1, window: deviceWindow}
+		topic := fmt.Sprint("sensors/", number)
+		for time.Since(begun) < *duration {
+			sender.publish(topic)
+		}
+		sender.flush()
+	})
+	return time.Since(begun)
 }
 
 // fanOut lets one publisher send a burst with QoS 0 to many subscribers.

@@ -56,9 +56,11 @@ fn fan_in(paho: &Paho, scale: &Scale) -> Result<Vec<Row>, Failure> {
     let name = format!("mqtt: fan-in, QoS 1, {PUBLISHERS} publishers");
     let Some(servers) = Servers::start(scale)? else { return Ok(vec![Row::left_out(name, NO_MOSQUITTO)]) };
     let flags = format!("-clients={PUBLISHERS} -duration={:?}", scale.publish_time);
+    let alone = servers.take_turns(name.clone(), scale, |server| paho.run(server, "publish", &flags))?;
     let rounds = servers.take_turns(name, scale, |server| paho.run(server, "fan-in", &flags))?;
     let bound = Bound::AtLeast(1.0);
     Ok(vec![
+        alone.row("no subscriber", Unit::MessagesPerSecond, |it| it.published / it.publish_seconds).bound(bound),
         rounds.row("acknowledged", Unit::MessagesPerSecond, |it| it.published / it.publish_seconds).bound(bound),
         rounds.row("delivered", Unit::MessagesPerSecond, |it| it.delivered / it.seconds).bound(bound),
         rounds.row("share that arrived", Unit::Percent, |it| 100.0 * it.delivered / it.published),

@@ -1,6 +1,6 @@
 //! The rules for the MQTT clients.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use liftbridge_test_mqtt_client::Qos;
 
@@ -36,18 +36,24 @@ impl Judgement {
         self.mqtt = MqttCounts { stored: stored.len() as u64, ..work.counts };
     }
 
-    /// Checks that the first copies of a publisher's messages are in its order. Only a message that it has sent again
-    /// with QoS 1 may have more copies. These can come late, from the server of a broken connection.
+    /// Checks that one copy of each message is in its publisher's order. Only a message that it has sent again with
+    /// QoS 1 may have more copies. These can come early, after a change of leader has cut off the message before them.
+    /// They can also come late, from the server of a broken connection.
     fn weigh_mqtt_stream(&mut self, work: &MqttWork, stored: &[MessageId]) {
-        let mut seen = HashSet::new();
+        let mut copies = BTreeMap::<_, Vec<usize>>::new();
+        for (position, id) in stored.iter().enumerate() {
+            copies.entry((id.publisher, id.sequence)).or_default().push(position);
+        }
         let mut previous = HashMap::new();
-        for id in stored {
-            if seen.insert(id) {
-                if let Some(later) = previous.insert(id.publisher, id).filter(|other| other.sequence > id.sequence) {
-                    self.reordered.add(|| format!("MQTT's {id} is first stored behind {later}"));
-                }
-            } else if qos_of(id.publisher) == Qos::ExactlyOnce || !work.resent.contains(id) {
-                self.duplicated.add(|| format!("MQTT's {id} is stored again, with {:?}", qos_of(id.publisher)));
+        for positions in copies.values() {
+            let id = stored[positions[0]];
+            let qos = qos_of(id.publisher);
+            if positions.len() > 1 && (qos == Qos::ExactlyOnce || !work.resent.contains(&id)) {
+                self.duplicated.add(|| format!("MQTT's {id} is stored again, with {qos:?}"));
+            }
+            match positions.iter().find(|position| Some(*position) > previous.get(&id.publisher)) {
+                Some(position) => _ = previous.insert(id.publisher, *position),
+                None => self.reordered.add(|| format!("MQTT's {id} is stored only ahead of an earlier message")),
             }
         }
     }
@@ -118,5 +124,7 @@ mod tests {
     fn the_stream_and_the_deliveries_keep_the_order() {
         assert_eq!(broken_rules(QOS_1, &[1, 0], &[1, 0]), ["reordered"]);
         assert_eq!(broken_rules(QOS_1, &[0, 1], &[1, 0, 1]), ["reordered"]);
+        // The last copy is in order. The only fault is that the publisher has not sent 1 again.
+        assert_eq!(broken_rules(QOS_1, &[1, 0, 1], &[1, 0, 1]), ["duplicated"]);
     }
 }

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use liftbridge_metadata_raft::{Applied, ClusterEvent, ClusterState, DiskSpeed, Partition};
+use liftbridge_metadata_raft::{Applied, ClusterEvent, ClusterState, DiskSpeed, LogIndex, Partition};
 use liftbridge_types::BrokerId;
 
 use super::Verdict;
@@ -14,8 +14,8 @@ use crate::cluster::words::PartitionKey;
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct WholeCopies {
     known: BTreeMap<u64, BTreeMap<PartitionKey, Copies>>,
-    /// The servers whose disk has counted as slow. Another server may apply the changes of that time much later.
-    slow: BTreeSet<BrokerId>,
+    /// The servers with a slow disk, as of each index of the metadata log at which they were seen.
+    slow: BTreeMap<LogIndex, BTreeSet<BrokerId>>,
 }
 
 #[derive(Debug, Default)]
@@ -36,13 +36,17 @@ impl Copies {
 
 impl WholeCopies {
     /// Notes the slow disks in a server's metadata.
-    pub(in crate::cluster) fn on_known(&mut self, state: &ClusterState) {
+    pub(in crate::cluster) fn on_known(&mut self, index: LogIndex, state: &ClusterState) {
         let slow = state.brokers().iter().filter(|(_, broker)| broker.disk.speed == DiskSpeed::Slow);
-        self.slow.extend(slow.map(|(id, _)| id.clone()));
+        self.slow.entry(index).or_default().extend(slow.map(|(id, _)| id.clone()));
     }
 
     /// Checks a change that a server applied.
     pub(in crate::cluster) fn on_applied(&mut self, server: u64, applied: &Applied) -> Verdict {
+        // Servers apply several changes at once, so only the states around this one may have been seen.
+        let before = self.slow.range(..applied.index).next_back();
+        let after = self.slow.range(applied.index..).next();
+        let slow = BTreeSet::from_iter(before.into_iter().chain(after).flat_map(|(_, ids)| ids).cloned());
         let known = self.known.entry(server).or_default();
         for event in &applied.events {
             match event {
@@ -60,7 +64,7 @@ impl WholeCopies {
                     for (partition, agreed) in &reassigned.partitions {
                         let key = PartitionKey { stream: reassigned.stream, partition: *partition };
                         let copies = known.entry(key).or_default();
-                        check_change(key, copies, agreed, &self.slow)?;
+                        check_change(key, copies, agreed, &slow)?;
                         copies.update(agreed);
                     }
                 }

@@ -88,7 +88,7 @@ impl World {
     fn on_applied(&mut self, number: u64, applied: &Applied) -> Result<(), String> {
         self.rules.agreed.on_applied(number, applied)?;
         if let Some(state) = self.servers[&number].state() {
-            self.rules.copies.on_known(&state);
+            self.rules.copies.on_known(self.servers[&number].applied(), &state);
         }
         self.rules.copies.on_applied(number, applied)?;
         self.rules.activity.on_applied(applied);

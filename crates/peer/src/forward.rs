@@ -17,7 +17,7 @@ use crate::dial::Requests;
 use crate::outbox::{Outbox, OutboxBounds, Priority};
 
 /// All forwarded messages use one queue. It has no limit of its own: the broker's admission limits the messages that
-/// wait for an answer, and these are among them.
+/// wait for an answer, and these are among them. Those for a replaced leader leave the admission, but it gets no more.
 const BOUNDS: OutboxBounds =
     OutboxBounds { raft_bytes_max: 0, answers_bytes_max: 0, batches_bytes_max: usize::MAX, frames_bytes_max: 0 };
 

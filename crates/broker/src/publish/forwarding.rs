@@ -90,6 +90,10 @@ impl PublishCalls<'_> {
             match partition.forwarding().take(partition.leadership()) {
                 Ok((leader, taken)) if leader == self.node.member.id => return self.publish_taken(partition, taken),
                 Ok((leader, taken)) => {
+                    // The leader may have changed just now, when the queue was still idle.
+                    if taken.first().is_some_and(|it| it.request.forwarded_to != Some(partition.leader_epoch())) {
+                        self.on_leader_changed(partition);
+                    }
                     for Attempt { ticket, request, .. } in taken {
                         self.node.member.peers.publish(&leader, request, self.settling(partition, ticket));
                     }

@@ -306,6 +306,19 @@ pub(crate) mod tests {
         assert!(second.try_recv().is_err(), "the present leader may take its time");
     }
 
+    #[test]
+    fn a_message_that_was_not_stored_is_refused_if_a_later_one_is_abandoned() {
+        let forwarding = Forwarding::default();
+        let mut first = enter(&forwarding);
+        let _second = enter(&forwarding);
+        assert_eq!(tickets(&forwarding.take(leader())), Ok(vec![0, 1]));
+        forwarding.moved();
+        forwarding.settle(0, Err(PublishError::NotLeader));
+        forwarding.abandon_before(LeaderEpoch::new(2));
+        assert_eq!(tickets(&forwarding.take((leader().0, LeaderEpoch::new(2)))), Err(false));
+        assert_eq!(first.try_recv().unwrap().unwrap_err(), PublishError::NotLeader);
+    }
+
     /// The next leader has the message from its own subscription, unless the message came before that leader was
     /// asked for.
     #[test]

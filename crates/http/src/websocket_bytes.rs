@@ -13,6 +13,8 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::{Control, Data, OpC
 pub(crate) const BUFFER_BYTES: usize = 8 * 1024;
 /// The largest payload of a ping or pong, by RFC 6455.
 const CONTROL_BYTES_MAX: u64 = 125;
+/// The status of every Close. The protocol that the bytes carry gives its own reasons.
+const NORMAL_CLOSURE: u16 = 1000;
 
 /// Carries bytes both ways, until the other end of the pipe is closed and the client has answered that.
 pub(crate) async fn carry(socket: impl AsyncRead + AsyncWrite, pipe: DuplexStream) {
@@ -31,7 +33,7 @@ pub(crate) async fn carry(socket: impl AsyncRead + AsyncWrite, pipe: DuplexStrea
         {
             buffer.clear();
         }
-        let _ = send(&to_client, OpCode::Control(Control::Close), &[]).await;
+        let _ = send(&to_client, OpCode::Control(Control::Close), &NORMAL_CLOSURE.to_be_bytes()).await;
         // A listener that cannot write its answers would not read the last packets of a client that has left.
         let _ = tokio::io::copy(&mut from_pipe, &mut tokio::io::sink()).await;
     };
@@ -105,7 +107,7 @@ impl Frame {
     ) -> io::Result<()> {
         let mut payload = socket.take(self.length);
         let mut mask = self.mask.into_iter().cycle();
-        let mut buffer = Vec::with_capacity(BUFFER_BYTES);
+        let mut buffer = Vec::with_capacity(BUFFER_BYTES.min(self.length.try_into().unwrap_or(usize::MAX)));
         while payload.limit() > 0 {
             if payload.read_buf(&mut buffer).await? == 0 {
                 return Err(ErrorKind::UnexpectedEof.into());
@@ -153,7 +155,7 @@ mod tests {
         listener.write_all(b"bye").await.unwrap();
         drop(listener);
         assert_eq!(client.next().await.unwrap().unwrap(), Message::binary("bye"));
-        assert_eq!(client.next().await.unwrap().unwrap(), Message::Close(None));
+        assert!(matches!(client.next().await, Some(Ok(Message::Close(Some(close)))) if u16::from(close.code) == 1000));
     }
 
     #[tokio::test]

@@ -90,14 +90,14 @@ mod tests {
     const QOS_1: u16 = 1;
     const QOS_2: u16 = 2;
 
-    /// The publisher has acks for the sequences 0 and 1, and has sent 0 twice. The subscriber has QoS 2.
+    /// The publisher has acks for the sequences 0 and 1, and has sent 0 and 2 twice. The subscriber has QoS 2.
     fn broken_rules(publisher: u16, stored: &[u32], received: &[u32]) -> Vec<&'static str> {
         let id = |&sequence: &u32| MessageId { publisher, sequence, attempt: 0 };
         let record = |(sequence, offset)| Record { offset, id: Some(id(sequence)), digest: 0, kafka_digest: 0 };
         let mut judgement = Judgement::default();
         judgement.weigh_mqtt(&MqttWork {
             acked: [0, 1].iter().map(id).collect(),
-            resent: [id(&0)].into(),
+            resent: [id(&0), id(&2)].into(),
             received: [(QOS_2, received.iter().map(id).collect())].into(),
             copies: vec![vec![Copy { node: "a".into(), records: stored.iter().zip(0..).map(record).collect() }]],
             ..MqttWork::default()
@@ -124,7 +124,7 @@ mod tests {
     fn the_stream_and_the_deliveries_keep_the_order() {
         assert_eq!(broken_rules(QOS_1, &[1, 0], &[1, 0]), ["reordered"]);
         assert_eq!(broken_rules(QOS_1, &[0, 1], &[1, 0, 1]), ["reordered"]);
-        // The last copy is in order. The only fault is that the publisher has not sent 1 again.
-        assert_eq!(broken_rules(QOS_1, &[1, 0, 1], &[1, 0, 1]), ["duplicated"]);
+        assert_eq!(broken_rules(QOS_1, &[0, 2, 1, 2], &[0, 2, 1, 2]), [""; 0]);
+        assert_eq!(broken_rules(QOS_1, &[0, 2, 2, 1], &[0, 2, 1]), ["reordered"]);
     }
 }

@@ -220,8 +220,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_refusal_given_by_a_log_worker_has_the_message_handed_over_again() {
-        let broker = broker_with_stream().await;
-        for (offset, refusal) in [PublishError::NotLeader, PublishError::ShuttingDown].into_iter().enumerate() {
+        for refusal in [PublishError::NotLeader, PublishError::ShuttingDown] {
+            let broker = broker_with_stream().await;
             let (held, outcome) = held();
             let partition = broker.publishing().target(&held.request.stream, held.request.partition).unwrap().partition;
             assert!(partition.forwarding().enter(held, true).is_ok());
@@ -230,8 +230,8 @@ mod tests {
             let reply = broker.publishing().settling(&partition, taken[0].ticket);
             // Log workers are not threads of the runtime.
             std::thread::spawn(move || reply.answer(Err(refusal))).join().unwrap();
-            assert_eq!(outcome.await.unwrap().map(|acked| acked.offset), Ok(Offset::new(offset as u64)));
+            assert_eq!(outcome.await.unwrap().map(|acked| acked.offset), Ok(Offset::ZERO));
+            broker.shutdown(Shutdown::Fast).await;
         }
-        broker.shutdown(Shutdown::Fast).await;
     }
 }

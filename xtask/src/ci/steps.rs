@@ -35,7 +35,7 @@ const ARCHIVE: &[&str] = &["crates/tiered-storage/", "crates/object-stores/"];
 const SIMULATOR: &[&str] = &["tests/simulation/", "tests/dice/", "tests/mqtt-client/"];
 const SLOW_TESTS: &[&str] = &["tests/src/", "tests/tests/system/", "crates/http/", "crates/listener/", "crates/nats/"];
 const CLUSTER_TEST: &[&str] = &["tests/src/cluster_test", "tests/src/bin/cluster_test.rs", "crates/client/"];
-const ALL_LISTENERS: &[&str] = &["crates/server/", "crates/gate/"];
+const ALL_LISTENERS: &[&str] = &["crates/server/", "crates/gate/", "crates/listener-core/"];
 const PYTEST: &[&str] = &["conformance/common/", "xtask/src/conformance"];
 const KAFKA: &[&str] = &[
     "crates/kafka/",

@@ -16,6 +16,11 @@ const ONCE_BROKEN: &[(u64, u64)] = &[(24, 220)];
 const CLUSTER_SEEDS: u64 = 20;
 const CLUSTER_STEPS: u64 = 300;
 
+/// Few seeds reach this case, and any change of the servers changes which. So short runs are added until one does.
+const RARE_CASE: &str = "partitions that waited for lost records";
+const SHORT_RUNS_MAX: u64 = 40;
+const SHORT_RUN_STEPS: u64 = 40;
+
 #[track_caller]
 fn check(seed: u64, steps: u64) -> Summary {
     run(seed, steps).unwrap_or_else(|failure| panic!("{failure}"))
@@ -48,8 +53,12 @@ fn a_seed_is_one_run_and_another_seed_another() {
 
 /// The sum of `count` seeds. They need the program `sim`, whose random bytes follow from the seed.
 fn check_world(world: &str, first: u64, count: u64) -> Summary {
+    check_steps(world, first, count, CLUSTER_STEPS)
+}
+
+fn check_steps(world: &str, first: u64, count: u64, steps: u64) -> Summary {
     let mut sim = Command::new(env!("CARGO_BIN_EXE_sim"));
-    sim.args(format!("--world {world} --seed {first} --seeds {count} --steps {CLUSTER_STEPS}").split(' '));
+    sim.args(format!("--world {world} --seed {first} --seeds {count} --steps {steps}").split(' '));
     let output = sim.output().expect("cargo has built it");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Summary::parse(&String::from_utf8_lossy(&output.stdout))
@@ -83,7 +92,7 @@ const CLUSTER_COUNTS_MIN: &[(&str, u64)] = &[
     ("files deleted", 10),
     ("files set back", 10),
     ("directories set back", 5),
-    ("partitions that waited for lost records", 1),
+    (RARE_CASE, 1),
     ("transactions committed", 50),
     ("transactions committed in a shared epoch", 20),
     ("transactions aborted by their producer", 30),
@@ -127,6 +136,12 @@ fn no_seed_of_a_cluster_breaks_a_rule() {
     let (mut sum, later) = (check_world("cluster", 0, half), later.join().unwrap());
     assert_ne!(sum.fingerprint, later.fingerprint, "other seeds are other runs");
     sum.add(later);
+    for seed in CLUSTER_SEEDS..CLUSTER_SEEDS + SHORT_RUNS_MAX {
+        if sum.count(RARE_CASE) > 0 {
+            break;
+        }
+        sum.add(check_steps("cluster", seed, 1, SHORT_RUN_STEPS));
+    }
     for &(name, least) in CLUSTER_COUNTS_MIN {
         assert!(sum.count(name) >= least, "the runs reach too few of `{name}`:\n{sum}");
     }

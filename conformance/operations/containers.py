@@ -9,6 +9,7 @@ import asyncio
 import json
 import os
 import re
+import resource
 import shutil
 import subprocess
 import sys
@@ -63,6 +64,9 @@ class Container:
         self.entrypoint = json.loads(" ".join(image["ENTRYPOINT"]))
         self.environment = dict(word.split("=", 1) for word in image["ENV"]) | service["environment"]
         self.environment["PATH"] = "/mnt"
+        # An engine allows far more open files than this process may have. Each of three listeners gets a sixth of them.
+        _, open_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+        self.environment.setdefault("LIFTBRIDGE_LIMITS_CONNECTIONS", str(min(10_000, open_files // 6)))
         user, group = image["USER"][0].split(":")
         self.as_user = [f"--setuid={user}", f"--setgid={group}"]
         [volume] = service["volumes"]

@@ -1,5 +1,6 @@
 //! The streams of topics, and their retained messages.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,7 +22,7 @@ use crate::broker::MqttCalls;
 use crate::changes::REPLICAS_DEFAULT;
 use crate::own_streams::make_own_stream;
 use crate::schemas::SchemaChecker;
-use crate::streams::Inflow;
+use crate::streams::{Inflow, LocalStream};
 
 /// For how long the default stream recognises a message with QoS 2 that a crash has interrupted.
 const DUPLICATE_WINDOW: Duration = Duration::from_hours(1);
@@ -48,6 +49,12 @@ pub enum MessageSource {
     Restore,
     /// From the archive of another cluster, which it follows.
     Mount,
+}
+
+/// The partition that gets a message.
+struct Destination {
+    stream: Arc<LocalStream>,
+    partition: u32,
 }
 
 /// Why a message for a topic is not stored.
@@ -146,12 +153,15 @@ impl MqttCalls<'_> {
 
     /// The partition for new messages of a topic. The topic chooses it, as a key does in every client.
     pub fn partition_of(self, streams: &TopicStreams, topic: &str) -> Option<PartitionKey> {
+        let Destination { stream, partition } = self.destination_of(streams, topic)?;
+        Some(PartitionKey { stream: stream.id.get(), partition })
+    }
+
+    fn destination_of(self, streams: &TopicStreams, topic: &str) -> Option<Destination> {
         let stream = streams.find(topic, |name| self.node.replicas.streams.get(name))?;
         let partition_count = u32::try_from(stream.partitions.len()).ok()?;
-        Some(PartitionKey {
-            stream: stream.id.get(),
-            partition: crc32fast::hash(topic.as_bytes()).checked_rem(partition_count)?,
-        })
+        let partition = crc32fast::hash(topic.as_bytes()).checked_rem(partition_count)?;
+        Some(Destination { stream, partition })
     }
 
     /// The request that stores a message of a topic. It goes to the partition of an `earlier` attempt, if that exists.
@@ -162,11 +172,13 @@ impl MqttCalls<'_> {
         earlier: Option<PartitionKey>,
         message: Message,
     ) -> Publish {
-        let with_stream =
-            |key: PartitionKey| Some((self.node.replicas.streams.get_by_id(StreamId::new(key.stream))?, key));
-        match earlier.and_then(with_stream).or_else(|| with_stream(self.partition_of(streams, topic)?)) {
-            Some((stream, key)) => {
-                Publish::new(stream.name.as_str().into(), key.partition.cast_signed(), message, AckPolicy::All)
+        let earlier = earlier.and_then(|key| {
+            let stream = self.node.replicas.streams.get_by_id(StreamId::new(key.stream))?;
+            Some(Destination { stream, partition: key.partition })
+        });
+        match earlier.or_else(|| self.destination_of(streams, topic)) {
+            Some(Destination { stream, partition }) => {
+                Publish::new(stream.name.as_str().into(), partition.cast_signed(), message, AckPolicy::All)
             }
             None => Publish::new(streams.default.as_str().into(), 0, message, AckPolicy::All),
         }

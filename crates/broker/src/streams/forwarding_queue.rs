@@ -230,7 +230,8 @@ impl Line {
 impl fmt::Debug for Forwarding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let line = self.line.lock();
-        let (waiting, under_way) = (line.waiting.len(), line.under_way.len());
+        let waiting = line.waiting.len();
+        let under_way = line.under_way.len();
         f.debug_struct("Forwarding").field("waiting", &waiting).field("under_way", &under_way).finish()
     }
 }

@@ -50,6 +50,11 @@ type server struct {
 	process     int
 }
 
+type streamPartition struct {
+	stream    string
+	partition int32
+}
+
 func main() {
 	var servers []server
 	for _, text := range strings.Split(os.Getenv(given), ",") {
@@ -71,7 +76,12 @@ func main() {
 	}
 	// Members end with the thread that has started them.
 	runtime.LockOSThread()
-	crew := &crew{servers: servers, members: map[string]*exec.Cmd{}, seen: map[string]map[string]bool{}}
+	crew := &crew{
+		servers:     servers,
+		members:     map[string]*exec.Cmd{},
+		lastOffsets: map[streamPartition]int64{},
+		seen:        map[string]map[string]bool{},
+	}
 	crew.run()
 	fmt.Println("the Go client's consumer group processes every message while members and servers are killed or stopped")
 }
@@ -135,12 +145,13 @@ func work(servers []server, name string) error {
 
 // crew tracks the members, the published messages, and which member processed which message.
 type crew struct {
-	servers   []server
-	client    lift.Client
-	members   map[string]*exec.Cmd
-	published int
-	mu        sync.Mutex
-	seen      map[string]map[string]bool
+	servers     []server
+	client      lift.Client
+	members     map[string]*exec.Cmd
+	published   int
+	lastOffsets map[streamPartition]int64
+	mu          sync.Mutex
+	seen        map[string]map[string]bool
 }
 
 func (c *crew) run() {
@@ -151,7 +162,7 @@ func (c *crew) run() {
 	steps.Run("the cluster misses the coordinator that was killed", patience, c.killCoordinator)
 	steps.Run("the group works without that coordinator", patience, c.publishRound)
 	steps.Run("the stopped member comes back", patience, c.wakeSecond)
-	steps.Run("one is left, commits and leaves", patience, c.leaveThird)
+	steps.Run("one is left, and leaves once its positions are committed", patience, c.leaveThird)
 	steps.Run("another member begins where the others have committed", patience, c.takeOver)
 	steps.Run("partitions are described without the server that is gone", patience, c.describePartitions)
 	steps.Run("a new client works with the only server that is left", patience, c.useSurvivor)
@@ -207,7 +218,33 @@ func (c *crew) leaveThird(ctx context.Context) error {
 	if err := c.publishUntil(ctx, func() bool { return c.sawLastRound("third") }); err != nil {
 		return err
 	}
+	// The Go client starts the handler of a partition before it tracks the position there. So it may never commit the
+	// backlog that it has just taken over. It does track this round, which finds all its subscriptions in place.
+	if err := c.publishRound(ctx); err != nil {
+		return err
+	}
+	if err := c.awaitCommits(ctx); err != nil {
+		return err
+	}
 	return c.end("third", syscall.SIGTERM)
+}
+
+// awaitCommits waits until the group has committed the last message of every partition.
+func (c *crew) awaitCommits(ctx context.Context) error {
+	for place, last := range c.lastOffsets {
+		for {
+			committed, err := c.client.FetchCursor(ctx, "__group:"+group, place.stream, place.partition)
+			if err != nil {
+				return fmt.Errorf("offset %d in partition %d of `%s` is not committed: %w",
+					last, place.partition, place.stream, err)
+			}
+			if committed >= last {
+				break
+			}
+			time.Sleep(50 * time.Millisecond)
+		}
+	}
+	return nil
 }
 
 func (c *crew) takeOver(ctx context.Context) error {
@@ -341,10 +378,11 @@ func (c *crew) publish(ctx context.Context, stream string, partition int32) {
 	value := []byte(fmt.Sprint(c.published))
 	for ctx.Err() == nil {
 		attempt, cancel := context.WithTimeout(ctx, 2*time.Second)
-		_, err := c.client.Publish(attempt, stream, value, lift.ToPartition(partition), lift.AckPolicyAll())
+		ack, err := c.client.Publish(attempt, stream, value, lift.ToPartition(partition), lift.AckPolicyAll())
 		cancel()
 		if err == nil {
 			c.published++
+			c.lastOffsets[streamPartition{stream, partition}] = ack.Offset()
 			return
 		}
 	}

@@ -81,6 +81,27 @@ def test_sessions_get_the_messages_that_replace_a_lost_end(cluster, connect, con
     assert [it.payload.decode() for it in received if it.payload != b"lost"] == new
 
 
+def test_damage_that_hides_the_end_of_an_epoch_makes_a_session_wait(cluster, connect):
+    a, b, c = cluster
+    create_sensors(cluster, "b")
+    reader = connect(a, "reader", keep=HOUR).subscribe("sensors/#").disconnect()
+    a.fill("sensors/oslo", ["to be damaged"], "mqtt.sensors")
+    a.admin("partitions", "assign", "mqtt.sensors", "0", "c", "--wait")
+    a.fill("sensors/oslo", ["intact"], "mqtt.sensors")
+    c.stop()
+    [log] = c.directory.glob("data/streams/*-mqtt.sensors/0/*.log")
+    log.write_bytes(log.read_bytes().replace(b"to be damaged", b"is damaged..."))
+    c.start()
+
+    # `a` has followed the change of leader, and would need no search.
+    reader.resume(b)
+    wait_until(lambda: "damage hides" in (a.sessions()["reader"]["trouble"] or ""), "the cause of the wait")
+    assert reader.messages.empty()
+    a.admin("streams", "truncate", "mqtt.sensors", "--before", "1", "--yes")
+    assert reader.payloads(1) == ["intact"]
+    a.listed("reader", missed=1, trouble=None)
+
+
 def test_a_frozen_server_drops_the_messages_of_clients_that_have_moved_on(cluster, connect, connect_bare):
     # Once this has worked, `b` knows all streams.
     connect(cluster.b).publish("state/retained", "first", retain=True)

@@ -219,6 +219,25 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_message_that_a_replaced_leader_never_answers_makes_way_for_the_next() {
+        let broker = broker_with_stream().await;
+        let partition = broker.publishing().target("foo", 0).unwrap().partition;
+        let earlier_leadership =
+            (Some(BrokerId::new("b").unwrap()), LeaderEpoch::new(partition.leader_epoch().get() - 1));
+        let (first, first_outcome) = held();
+        assert!(partition.forwarding().enter(first, true).is_ok());
+        partition.forwarding().take(earlier_leadership).unwrap();
+        partition.forwarding().moved();
+        let (next, next_outcome) = held();
+        assert!(partition.forwarding().enter(QueuedMessage { end: next.end + TIMEOUT_MAX, ..next }, true).is_ok());
+
+        broker.publishing().on_leader_changed(&partition);
+        assert_eq!(first_outcome.await.unwrap().unwrap_err(), PublishError::LeaderLost);
+        assert_eq!(next_outcome.await.unwrap().map(|acked| acked.offset), Ok(Offset::ZERO));
+        broker.shutdown(Shutdown::Fast).await;
+    }
+
+    #[tokio::test]
     async fn a_refusal_given_by_a_log_worker_has_the_message_handed_over_again() {
         for refusal in [PublishError::NotLeader, PublishError::ShuttingDown] {
             let broker = broker_with_stream().await;

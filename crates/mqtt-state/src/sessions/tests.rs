@@ -95,6 +95,18 @@ fn a_due_will_comes_before_the_next_connection_even_if_the_next_clock_is_behind(
 }
 
 #[test]
+fn an_earlier_leader_cannot_retain_a_will_that_is_done() {
+    let may_publish = SessionRequest::MayPublish(request(1).key, connection(1));
+    let mut sessions = with_will(0);
+    sessions.abandon(&connection(1));
+    let will = due(&mut sessions).remove(0);
+    assert_eq!(sessions.handle(may_publish.clone()), Ok(MqttAnswer::Done));
+
+    sessions.on_will_done(&will);
+    assert_eq!(sessions.handle(may_publish), Err(MqttError::Fenced));
+}
+
+#[test]
 fn a_delayed_will_is_due_only_if_its_session_ends_or_its_client_stays_away() {
     let mut sessions = with_will(100);
     sessions.abandon(&connection(1));

@@ -180,3 +180,23 @@ def test_a_session_that_is_not_in_the_backup_skips_restored_messages(new_server,
     present.publish("cmd/oslo", "new")
     assert new.values("mqtt.cmd") == [*numbered(3), "new"]
     assert present.payloads(1) == absent.resume(new).payloads(1) == ["new"]
+
+
+def test_a_restore_in_two_steps_repeats_unacknowledged_messages(new_server, connect, tmp_path):
+    store = tmp_path / "store"
+    old, new = new_server("old"), new_server("new")
+    old.use_store(store)
+    old.start()
+    old.create("mqtt.cmd")
+    reader = connect(old, "reader", keep=HOUR, manual_ack=True).subscribe("#")
+    assert reader.publish("cmd/oslo", "open").payloads(1) == ["open"]
+    reader.disconnect()
+    old.listed("reader", server=None)
+    old.admin("backup", "create", "monday")
+    old.kill()
+
+    new.use_store(store)
+    new.start()
+    for stream in ["mqtt", "mqtt.cmd"]:
+        new.admin("restore", "--from", store, "--backup", "monday", "--streams", stream, "--yes")
+    assert reader.resume(new).publish("cmd/oslo", "new").payloads(1) == ["open"]

@@ -138,6 +138,15 @@ impl SessionState {
         furthest
     }
 
+    /// Moves each position back to the oldest message that is in flight.
+    pub(crate) fn rewind_to_unacknowledged(&mut self) {
+        for message in &self.window.messages {
+            if let Some(Source::Log(LogPlace { partition, offset })) = message.source {
+                self.positions.entry(partition).and_modify(|position| *position = offset.min(*position));
+            }
+        }
+    }
+
     /// Forgets what it knows about one partition from this offset on.
     pub fn cut_at(&mut self, end: LogPlace) {
         let uncut = |partition| LogPlace { partition, offset: u64::MAX };

@@ -230,7 +230,13 @@ impl Sessions {
 
     fn restore(&mut self, open: OpenSession, mut state: SessionState) -> Result<(), MqttError> {
         state.is_from_backup = true;
-        if self.table.get(&open.key).is_some() {
+        if let Some(existing) = self.table.get(&open.key) {
+            // Its client has given up the session of the backup.
+            if existing.opened.expiry_seconds == 0 {
+                return Ok(());
+            }
+            // The existing session keeps its own packet ids, so it gets these messages as new ones.
+            state.rewind_to_unacknowledged();
             self.change(&open.key, |session, now| {
                 state.positions.extend(&session.state.positions);
                 // The next save of its connection would overwrite the positions. So the client has to connect again.

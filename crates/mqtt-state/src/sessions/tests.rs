@@ -133,6 +133,14 @@ fn a_normal_disconnect_discards_the_will_and_the_session_expires() {
 }
 
 #[test]
+fn a_restore_leaves_a_session_alone_that_ends_with_its_connection() {
+    let mut sessions = Sessions::default();
+    sessions.open(OpenSession { expiry_seconds: 0, ..request(2) }).unwrap();
+    sessions.restore(request(1), state(0)).unwrap();
+    assert_eq!(sessions.save(&connection(2), 1, state(0)), Ok(()));
+}
+
+#[test]
 fn clients_that_come_and_go_use_the_same_key_of_the_log() {
     let mut sessions = Sessions::default();
     for number in 0..10 {

@@ -56,6 +56,16 @@ def test_pings_and_acks_pass_the_pause_of_a_quota(server, connect, connect_bare)
     assert [it["key"] for it in server.messages("mqtt")] == ["sensors/large", "cmd/meter", "cmd/meter", "sensors/held"]
 
 
+def test_a_retained_message_is_repeated_even_if_no_filter_can_have_so_many_levels(server, connect, connect_bare):
+    topic = "/".join("a" * 65)
+    connect(server).publish(topic, "deep", retain=True)
+    first = connect_bare(server, "reader")
+    assert first.subscribe({"#": 1, topic: 1}) == [1, 0x8F]
+    first.expect(Kind.PUBLISH)
+    first.vanish()
+    assert connect_bare(server, "reader").receive().payload == b"deep"
+
+
 def test_list_and_kick(server, connect, new_device):
     watcher = connect(server, "watcher").subscribe("state/#")
     absent = connect(server, "absent", keep=HOUR).subscribe("sensors/#").disconnect()

@@ -3,7 +3,7 @@
 use liftbridge_types::NAME_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
-use crate::topic::{FILTER_LEVELS_MAX, InvalidTopic, subject_with_wildcards};
+use crate::topic::{InvalidTopic, subject_with_wildcards};
 
 const SHARE_PREFIX: &str = "$share/";
 
@@ -26,9 +26,6 @@ impl TryFrom<String> for Filter {
         let filter = Self(text);
         subject_with_wildcards(filter.pattern())?;
         for (from_end, level) in filter.pattern().rsplit('/').enumerate() {
-            if from_end == FILTER_LEVELS_MAX {
-                return Err(InvalidTopic::TooManyLevels);
-            }
             let is_wildcard = level == "+" || level == "#" && from_end == 0;
             if !is_wildcard && level.contains(['+', '#']) {
                 return Err(InvalidTopic::MisplacedWildcard);
@@ -52,6 +49,11 @@ impl Filter {
     /// The filter without `$share/NAME/`.
     pub fn pattern(&self) -> &str {
         self.0.strip_prefix(SHARE_PREFIX).and_then(|rest| rest.split_once('/')).map_or(&self.0, |(_, pattern)| pattern)
+    }
+
+    /// The number of levels in [`Self::pattern`].
+    pub fn level_count(&self) -> usize {
+        self.pattern().split('/').count()
     }
 
     /// The text with which all matching topics begin.

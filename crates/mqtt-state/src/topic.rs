@@ -5,9 +5,6 @@ use liftbridge_types::SUBJECT_BYTES_MAX;
 use percent_encoding::percent_decode_str;
 use thiserror::Error;
 
-/// The most levels of a filter. Each takes a node in the tree of subscribers.
-pub(crate) const FILTER_LEVELS_MAX: usize = 64;
-
 /// Why a text is no topic, or no topic filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[expect(missing_docs, reason = "the texts say it")]
@@ -22,8 +19,6 @@ pub enum InvalidTopic {
     Wildcard,
     #[error("`+` must be a whole level of the filter, and `#` the whole last level")]
     MisplacedWildcard,
-    #[error("the filter has more than {FILTER_LEVELS_MAX} levels")]
-    TooManyLevels,
     #[error("a shared subscription looks like `$share/NAME/FILTER`, and has at most 200 bytes")]
     Share,
 }

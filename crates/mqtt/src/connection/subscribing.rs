@@ -15,6 +15,8 @@ use crate::share::Member;
 
 const FILTERS_MAX: usize = 1000;
 const SHARED_FILTERS_MAX: usize = 32;
+/// The most levels of a subscription's filter. Each takes a node in the tree of subscribers.
+const LEVELS_MAX: usize = 64;
 /// The memory of one level of a filter in the tree of subscribers.
 const LEVEL_BYTES: usize = 320;
 
@@ -85,6 +87,9 @@ impl Connection {
 
     fn grant(&mut self, WantedFilter { text, mut options, send_retained }: WantedFilter) -> Result<Granted, Refusal> {
         let filter = Filter::try_from(text).map_err(|error| Reason::InvalidFilter.because(error))?;
+        if filter.level_count() > LEVELS_MAX {
+            return Err(Reason::InvalidFilter.because(format_args!("the filter has more than {LEVELS_MAX} levels")));
+        }
         if filter.is_shared() {
             if options.no_local {
                 return Err(Reason::ProtocolError.because("a shared subscription cannot have No Local"));
@@ -110,7 +115,7 @@ impl Connection {
             return Err(Reason::Quota.because(text));
         }
         let mut memory = self.input.claim.another();
-        if !memory.try_resize(filter.as_str().split('/').count() * LEVEL_BYTES + 4 * filter.as_str().len()) {
+        if !memory.try_resize(filter.level_count() * LEVEL_BYTES + 4 * filter.as_str().len()) {
             return Err(Reason::Quota.because(memory.refuse()));
         }
         let places = &self.context.filters;

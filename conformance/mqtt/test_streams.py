@@ -114,6 +114,9 @@ def test_a_schema_refuses_a_message(server, connect, tmp_path):
     assert server.rows("mqtt.sensors") == [{"temp": 1}, {"temp": 2}]
     assert device.subscribe("sensors/#").payloads(1) == ['{"temp":1}']
 
+    assert device.publish("sensors/oslo", "", retain=True).payloads(1) == [""]
+    assert connect(server).subscribe("sensors/#").publish("sensors/bergen", '{"temp":3}').receive()[0] == "sensors/bergen"
+
 
 def test_what_retention_removes_counts_as_missed(server, connect):
     server.admin("streams", "create", "mqtt.sensors", "--segment-max-bytes", "4KiB", "--cleaner-interval", "1s")

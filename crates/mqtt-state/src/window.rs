@@ -119,6 +119,11 @@ impl Window {
         self.messages.push_back(InFlight { packet_id, source: Some(source), terms, is_sent: true });
     }
 
+    /// Whether this id is in flight, and has had no PUBREC.
+    pub fn awaits_receipt(&self, id: PacketId) -> bool {
+        self.index_of(id).is_some_and(|index| self.messages[index].source.is_some())
+    }
+
     /// Takes a PUBREC. Returns whether the id is known.
     pub fn on_received(&mut self, id: PacketId) -> bool {
         self.index_of(id).map(|index| self.messages[index].source = None).is_some()
@@ -160,6 +165,14 @@ mod tests {
         assert_eq!(push(&mut window, Qos::AtLeastOnce), 1);
         window.last_id = PacketId::MAX;
         assert_eq!(push(&mut window, Qos::AtLeastOnce), 2);
+    }
+
+    #[test]
+    fn a_repeated_pubrec_is_known_and_changes_nothing() {
+        let mut window = Window::default();
+        let id = push(&mut window, Qos::ExactlyOnce);
+        assert!(window.awaits_receipt(id) && window.on_received(id));
+        assert!(!window.awaits_receipt(id) && window.on_received(id));
     }
 
     #[test]

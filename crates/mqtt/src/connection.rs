@@ -17,7 +17,7 @@ use futures_util::FutureExt;
 use liftbridge_auth::Authorized;
 use liftbridge_broker::HeldSession;
 use liftbridge_gate::{Caller, GateSession};
-use liftbridge_mqtt_state::{Filter, SessionKey, SessionState, WillChoice};
+use liftbridge_mqtt_state::{Filter, Qos, SessionKey, SessionState, WillChoice};
 use liftbridge_pool::TooSlow;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, sleep, timeout};
@@ -166,14 +166,40 @@ impl Connection {
                 self.until_published().await?;
             }
             if !self.takes_packets() {
+                return self.drop_held_packets().await;
+            }
+            if !self.reads_more_soon().await? {
                 return Ok(());
             }
-            let Ok(read) = timeout(LAST_PACKETS_GAP, self.input.read()).await else { return Ok(()) };
-            read?;
             self.take_packets().await?;
-            // Otherwise a client that keeps sending would never run out of time.
-            tokio::task::yield_now().await;
         }
+    }
+
+    /// Storing these messages would let a client escape its quota by connecting again. It repeats those with QoS 1
+    /// and 2, and the others are counted. A DISCONNECT behind them still discards the will.
+    async fn drop_held_packets(&mut self) -> Result<(), End> {
+        let refusal = Reason::Quota.because("its connection has ended while it was held back: publish with QoS 1");
+        while self.reads_more_soon().await? {
+            while let Some(bytes) = self.input.next_packet()? {
+                match decode(self.output.packets.version, bytes)? {
+                    Packet::Publish { message, .. } if message.qos == Qos::AtMostOnce => {
+                        self.context.metrics.received.increment(1);
+                        self.context.metrics.on_refused(&self.key.client_id, &refusal);
+                    }
+                    Packet::Disconnect { code, session_expiry_seconds } => {
+                        return Err(self.on_disconnect(code, session_expiry_seconds));
+                    }
+                    _ => {}
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn reads_more_soon(&mut self) -> Result<bool, Closed> {
+        // Otherwise a client that keeps sending would never run out of time.
+        tokio::task::yield_now().await;
+        timeout(LAST_PACKETS_GAP, self.input.read()).await.ok().transpose().map(|read| read.is_some())
     }
 
     fn takes_packets(&self) -> bool {

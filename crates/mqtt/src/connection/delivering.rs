@@ -165,10 +165,11 @@ impl Connection {
         if code >= FIRST_FAILURE_CODE {
             return self.on_last_ack(id, code);
         }
-        let is_known = self.state.window.on_received(id);
-        if is_known {
+        // Acks pass the pause of a quota, so repeating one must not cost a save.
+        if self.state.window.awaits_receipt(id) {
             self.save_before_output();
         }
+        let is_known = self.state.window.on_received(id);
         let refusal = (!is_known).then(|| Reason::UnknownPacketId.because("no such message is in flight"));
         self.output.packets.ack(Ack::Released, id, refusal.as_ref());
     }

@@ -107,7 +107,7 @@ impl Publishes {
     }
 
     pub(super) fn spend_quota(&mut self, bytes: usize) {
-        self.delay = self.pass.spend(bytes);
+        self.delay = self.pass.spend(bytes).or(self.delay.take());
     }
 
     /// Begins to store a message.

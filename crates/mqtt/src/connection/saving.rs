@@ -15,6 +15,8 @@ const DELAY: Duration = Duration::from_secs(1);
 const DELAY_FOR_OPERATORS: Duration = Duration::from_secs(10);
 /// How often a session without messages saves the positions that the tails have reached.
 const IDLE_INTERVAL: Duration = Duration::from_mins(1);
+/// Each save writes all filters. Beyond this size they count for the quota, or a tiny packet could cost a mebibyte.
+const FREE_FILTER_BYTES: usize = 16 * 1024;
 
 pub(super) struct Saves {
     /// Whether the packets that are not released depend on a change that is not saved.
@@ -73,6 +75,9 @@ impl Connection {
     /// Saves the session now.
     pub(super) async fn save(&mut self) -> Result<(), MqttError> {
         let state = self.state_to_save();
+        if let Some(bytes) = state.filter_bytes().checked_sub(FREE_FILTER_BYTES) {
+            self.publishes.spend_quota(bytes);
+        }
         Box::pin(self.session.save(state)).await?;
         self.saves.holds_output = false;
         self.saves.has_changed = false;

@@ -43,6 +43,15 @@ def test_the_queue_lasts_as_long_as_a_subscription(server, connect):
     wait_until(lambda: not server.shown("queues", "list"), "the removal of the queue")
 
 
+def test_the_queue_of_an_absent_member_cannot_be_deleted(server, connect):
+    worker = connect(server, "worker", keep=HOUR).subscribe(JOBS).disconnect()
+    connect(server).publish("jobs/a", "skipped")
+    assert "`queues seek`" in server.try_admin("queues", "delete", JOBS, "--yes").stderr
+    server.admin("queues", "seek", JOBS, "--to", "end", "--yes")
+    connect(server).publish("jobs/a", "kept")
+    assert worker.resume(server).payloads(1) == ["kept"]
+
+
 def test_a_group_follows_a_new_stream(server, connect):
     worker = connect(server).subscribe(JOBS)
     server.create("mqtt.jobs")

@@ -15,11 +15,9 @@ use liftbridge_types::GroupId;
 
 use super::tables::{with_retries, wrong_answer};
 use crate::broker::MqttCalls;
-use crate::queue_state::topic_filter::{MQTT_STREAM, TopicFilter};
+use crate::queue_state::topic_filter::{MQTT_ENDED, MQTT_STREAM, TopicFilter};
 use crate::queues::{QueuePlan, RemoveQueue};
 
-/// The text of a queue that is about to be deleted.
-const ENDED: &str = "liftbridge.mqtt.ended";
 /// MQTT has no limit of attempts and no delay between them.
 const SETTINGS: [(&str, &str); 3] = [("start", "new"), ("tries", "1000"), ("retry", "0s")];
 
@@ -75,7 +73,7 @@ impl MqttCalls<'_> {
         let changed = || QueueError::unavailable("the queue of the shared subscription is being changed");
         let mut queue = match queues.known(filter.as_str()) {
             Some(queue) if TopicFilter::of(&queue).is_none() => return Err(QueueError::Exists(queue.name.to_string())),
-            Some(queue) if queue.texts().contains_key(ENDED) => {
+            Some(queue) if queue.texts().contains_key(MQTT_ENDED) => {
                 queues.remove(Authorized::internal(RemoveQueue(queue))).await?;
                 return Err(changed());
             }
@@ -116,9 +114,9 @@ impl MqttCalls<'_> {
         queues.retain(|queue| TopicFilter::of(queue).is_some_and(|it| !used.contains(&it.filter)));
         for queue in queues {
             let mut marked = Queue::clone(&queue);
-            set_text(&mut marked, ENDED, "true").map_err(of_queue)?;
-            if self.broker.queues().commit(marked).await.map_err(of_queue)?.is_some() {
-                self.broker.queues().remove(Authorized::internal(RemoveQueue(queue))).await.map_err(of_queue)?;
+            set_text(&mut marked, MQTT_ENDED, "true").map_err(of_queue)?;
+            if let Some(marked) = self.broker.queues().commit(marked).await.map_err(of_queue)? {
+                self.broker.queues().remove(Authorized::internal(RemoveQueue(marked))).await.map_err(of_queue)?;
             }
         }
         Ok(())

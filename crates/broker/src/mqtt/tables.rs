@@ -57,7 +57,7 @@ impl<'a> MqttCalls<'a> {
         Ok(())
     }
 
-    pub(super) fn has_tables(self) -> bool {
+    pub(crate) fn has_tables(self) -> bool {
         self.node.member.is_stream_own(MQTT_SESSIONS.name) == Some(true)
     }
 

@@ -8,6 +8,8 @@ use liftbridge_types::SUBJECT_HEADER;
 
 /// The text of a queue that makes it a shared subscription. It has the default stream. The queue's name is the filter.
 pub(crate) const MQTT_STREAM: &str = "liftbridge.mqtt.stream";
+/// The text of such a queue when it has no member, and is about to be deleted.
+pub(crate) const MQTT_ENDED: &str = "liftbridge.mqtt.ended";
 
 #[derive(Debug)]
 pub(crate) struct TopicFilter {

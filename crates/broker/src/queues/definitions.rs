@@ -19,6 +19,7 @@ use super::replaying::{LetterEnds, Redelivered};
 use super::targets::{own_dead_letter_stream, targets_of};
 use crate::broker::QueueCalls;
 use crate::errors::{CreateStreamError, NotAgreed};
+use crate::queue_state::topic_filter::{MQTT_ENDED, TopicFilter};
 use crate::requests::CreateStream;
 use crate::streams::QUEUES;
 
@@ -371,9 +372,19 @@ impl QueueCalls<'_> {
     /// Deletes a queue. Its workers end, its states are deleted soon, and its streams stay.
     ///
     /// # Errors
-    /// When the cluster cannot commit the change.
+    /// When it belongs to a shared subscription of MQTT, or the cluster cannot commit the change.
     pub async fn remove(self, request: Authorized<RemoveQueue>) -> Result<(), QueueError> {
-        let removed = self.broker.reach(Command::RemoveQueue(request.request().0.id)).await;
+        let RemoveQueue(queue) = request.request();
+        // Its absent members would miss all messages until one of them returns, and never learn of it. A link can
+        // copy such a queue into a cluster without MQTT, where only an operator can delete it.
+        let is_shared_subscription = TopicFilter::of(queue).is_some() && self.broker.mqtt().has_tables();
+        if is_shared_subscription && !queue.texts().contains_key(MQTT_ENDED) {
+            return Err(invalid(
+                "the queue belongs to a shared subscription of MQTT, and is deleted when no session has that: \
+                 end its sessions with `mqtt kick`, or skip its backlog with `queues seek`",
+            ));
+        }
+        let removed = self.broker.reach(Command::RemoveQueue(queue.id)).await;
         removed.map_err(|error| error.translate(QueueError::Metadata, |_| None))
     }
 }

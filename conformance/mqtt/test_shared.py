@@ -36,6 +36,7 @@ def test_idle_members_share_the_work(server, connect):
 def test_the_queue_lasts_as_long_as_a_subscription(server, connect):
     worker = connect(server, "worker", keep=HOUR).subscribe(JOBS).disconnect()
     connect(server).publish("jobs/a", "while away")
+    assert server.listed("worker", server=None)["lag"] is None
     server.crash_and_start()
     assert worker.resume(server).payloads(1) == ["while away"]
     assert len(server.shown("queues", "list")) == 1

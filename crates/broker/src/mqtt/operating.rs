@@ -46,7 +46,7 @@ impl MqttCalls<'_> {
             let Some(stream) = self.node.replicas.streams.get_by_id(stream) else { return Some(0) };
             Some(self.node.lag(stream.name.as_str(), partition, logs.get(&ids)?, Some(Offset::new(*position))))
         };
-        for session in list.sessions.iter_mut().filter(|session| session.server.is_none()) {
+        for session in list.sessions.iter_mut().filter(|session| !session.positions.is_empty()) {
             session.lag = session.positions.iter().map(lag_at).sum();
         }
         Ok(list)

@@ -106,13 +106,21 @@ impl StoredSession {
             bytes += filter.len();
             bytes <= LISTED_FILTER_BYTES
         });
+        let lag = if subscriptions.is_empty() {
+            Some(0)
+        } else if subscriptions.iter().all(|it| it.filter.is_shared()) {
+            // Only their queues know it.
+            None
+        } else {
+            *lag
+        };
         SessionSummary {
             key: self.key().clone(),
             server: self.connection().map(|connection| connection.server.id.clone()),
             filters: filters.collect(),
             filter_count: subscriptions.len() as u64,
             positions: if self.connection().is_none() { positions.clone() } else { Positions::new() },
-            lag: if subscriptions.is_empty() { Some(0) } else { *lag },
+            lag,
             missed: *missed,
             expires_in_seconds: self.expires_at().map(|time| (time.saturating_sub(now) / 1000).try_into().unwrap_or(0)),
             trouble: trouble.clone(),

@@ -95,6 +95,14 @@ def test_the_saves_of_a_large_session_count_for_its_quota(server, connect_bare):
     assert [it["key"] for it in server.messages("mqtt")] == ["sensors/small", "sensors/other"]
 
 
+def test_a_backlog_survives_a_repeated_subscribe_with_qos_0(server, connect, connect_bare):
+    connect(server, "reader", keep=HOUR).subscribe("sensors/#").disconnect()
+    server.fill("sensors/oslo", [*numbered(5), "last"])
+    reader = connect_bare(server, "reader", receive_maximum=1)
+    assert reader.subscribe({"sensors/#": 0}) == [0]
+    assert [it.payload.decode() for it in reader.receive_until(Message("sensors/oslo", b"last"))] == numbered(5)
+
+
 def test_list_and_kick(server, connect, new_device):
     watcher = connect(server, "watcher").subscribe("state/#")
     absent = connect(server, "absent", keep=HOUR).subscribe("sensors/#").disconnect()

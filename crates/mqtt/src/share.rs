@@ -65,6 +65,11 @@ impl Drop for Locked {
     }
 }
 
+/// A member needs the right to all topics of its filter. Otherwise it would keep taking messages that it cannot send.
+pub(crate) fn may_take(caller: &Caller, filter: &Filter) -> bool {
+    filter.subjects().all(|subject| caller.may(Need::on(Action::SubscribeToSubject, &subject)))
+}
+
 pub(crate) struct Member {
     pub(crate) context: Arc<Context>,
     pub(crate) caller: Caller,
@@ -127,10 +132,10 @@ impl Member {
         }
     }
 
-    /// `None` if the client has lost its right, or the queue cannot be reached. `queues describe` shows the cause.
+    /// `None` if the client has lost its right, or the queue cannot be reached.
     async fn take(&self, count: usize, join_at: &mut Instant) -> Option<Vec<TakenMessage>> {
         let Context { broker, streams, router, .. } = &*self.context;
-        if !self.filter.subjects().all(|subject| self.caller.may(Need::on(Action::SubscribeToSubject, &subject))) {
+        if !may_take(&self.caller, &self.filter) {
             return None;
         }
         let partitions = router.partitions().for_filters(std::slice::from_ref(&self.filter));

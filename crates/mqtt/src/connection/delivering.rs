@@ -270,7 +270,9 @@ impl Connection {
     fn send_logged(&mut self, LoggedMessage { delivery, place, publisher, .. }: &LoggedMessage) {
         let terms = self.state.terms_for(&delivery.message, *place, publisher.as_ref() == Some(&self.key));
         let was_away = self.deliveries.connected_at.get(&place.partition).is_some_and(|end| place.offset < *end);
-        if let Some(terms) = terms.filter(|terms| !was_away || terms.qos != Qos::AtMostOnce) {
+        if let Some(terms) =
+            terms.filter(|terms| !was_away || terms.qos != Qos::AtMostOnce || self.was_kept(&delivery.message))
+        {
             let _ = self.send(delivery, terms, Source::Log(*place));
         }
     }

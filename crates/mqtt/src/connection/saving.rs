@@ -101,7 +101,8 @@ impl Connection {
         self.state.advance(self.subscriber.positions());
         self.state.epochs = self.subscriber.epochs(&self.state);
         self.state.lag = self.subscriber.lag(&self.state.positions);
-        self.state.trouble = self.deliveries.trouble.clone().or_else(|| self.subscriber.trouble());
+        self.state.trouble =
+            self.deliveries.trouble.clone().or_else(|| self.subscriber.trouble()).or_else(|| self.trouble_of_members());
         let mut state = self.state.clone();
         if self.expiry_seconds == 0 {
             state.window = Window::default();

@@ -4,14 +4,16 @@ use std::sync::Arc;
 
 use liftbridge_auth::Action;
 use liftbridge_gate::{Need, Slot};
-use liftbridge_mqtt_state::{Filter, MqttError, PacketId, Positions, Qos, Subscription, SubscriptionOptions};
+use liftbridge_mqtt_state::{
+    Filter, MqttError, PacketId, Positions, Qos, Subscription, SubscriptionOptions, TopicMessage,
+};
 use liftbridge_pool::Claim;
 use tokio_util::sync::DropGuard;
 
 use super::Connection;
 use crate::packet::{SendRetained, WantedFilter};
 use crate::refusal::{Reason, Refusal};
-use crate::share::Member;
+use crate::share::{Member, may_take};
 
 const FILTERS_MAX: usize = 1000;
 const SHARED_FILTERS_MAX: usize = 32;
@@ -27,6 +29,8 @@ pub(super) struct FilterPermit {
     _memory: Claim,
     /// Only for a shared subscription.
     member: Option<DropGuard>,
+    /// Its QoS while the client was away. The client may lower it before the backlog has come.
+    qos_while_away: Qos,
 }
 
 /// An entry of a SUBSCRIBE that has passed its checks.
@@ -40,11 +44,24 @@ struct Granted {
 impl Connection {
     /// Counts the filters of a session that the client has returned to.
     pub(super) fn resume_subscriptions(&mut self) -> Result<(), Refusal> {
-        for filter in Vec::from_iter(self.state.subscriptions.iter().map(|it| it.filter.clone())) {
-            self.take_permit(&filter)?;
+        for Subscription { filter, options, .. } in self.state.subscriptions.clone() {
+            self.take_permit(&filter, options.qos)?;
             self.start_member(&filter);
         }
         Ok(())
+    }
+
+    /// Whether the session has kept this message for its absent client.
+    pub(super) fn was_kept(&self, message: &TopicMessage) -> bool {
+        let mut keeping = self.permits.iter().filter(|(_, permit)| permit.qos_while_away != Qos::AtMostOnce);
+        message.qos != Qos::AtMostOnce
+            && keeping.any(|(filter, _)| !filter.is_shared() && filter.matches(&message.topic))
+    }
+
+    /// Says so if a shared subscription takes no messages for lack of a right.
+    pub(super) fn trouble_of_members(&self) -> Option<String> {
+        let denied = self.permits.keys().find(|filter| filter.is_shared() && !may_take(&self.caller, filter))?;
+        Some(format!("its user may not read all topics of `{}`: change the rules", denied.as_str()))
     }
 
     pub(super) async fn on_subscribe(&mut self, id: PacketId, wanted: Vec<WantedFilter>) -> Result<(), Refusal> {
@@ -102,13 +119,13 @@ impl Connection {
         }
         let is_new = !self.permits.contains_key(&filter);
         if is_new {
-            self.take_permit(&filter)?;
+            self.take_permit(&filter, Qos::AtMostOnce)?;
         }
         let wants_retained = send_retained == SendRetained::Always || send_retained == SendRetained::IfNew && is_new;
         Ok(Granted { gets_retained: wants_retained && !filter.is_shared(), filter, options, is_new })
     }
 
-    fn take_permit(&mut self, filter: &Filter) -> Result<(), Refusal> {
+    fn take_permit(&mut self, filter: &Filter, qos_while_away: Qos) -> Result<(), Refusal> {
         let shared_count = || self.permits.keys().filter(|filter| filter.is_shared()).count();
         if self.permits.len() >= FILTERS_MAX || filter.is_shared() && shared_count() >= SHARED_FILTERS_MAX {
             let text = format!("a session has at most {FILTERS_MAX} filters, and {SHARED_FILTERS_MAX} shared ones");
@@ -125,6 +142,7 @@ impl Connection {
             _of_server: places.try_take(owner, 1).ok_or_else(|| Reason::Quota.because(places.refuse(owner)))?,
             _memory: memory,
             member: None,
+            qos_while_away,
         };
         self.permits.insert(filter.clone(), permit);
         Ok(())

@@ -394,7 +394,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: liftbridge}
             exp_annotations:
-              summary: Messages were removed before an MQTT session had read them.
+              summary: An MQTT session has not got messages, because they were removed or withheld.
               description: Sessions have missed 30 offsets within 15 minutes.
               runbook_url: docs/alerts.md#liftbridgemqttmissesmessages
       - {alertname: LiftbridgeMqttMissesMessages, eval_time: 40m, exp_alerts: []}

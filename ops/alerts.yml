@@ -232,7 +232,7 @@ groups:
         expr: sum by (job) (increase(liftbridge_mqtt_missed_total[15m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: Messages were removed before an MQTT session had read them.
+          summary: An MQTT session has not got messages, because they were removed or withheld.
           description: 'Sessions have missed {{ $value | printf "%.0f" }} offsets within 15 minutes.'
           runbook_url: docs/alerts.md#liftbridgemqttmissesmessages
 

@@ -2,11 +2,12 @@
 
 import subprocess
 
+import httpx
 import pytest
 from certificates import write_certificates
 from devices import BAD_LOGIN, HOUR, NOT_AUTHORIZED, UNSPECIFIED, V3, V5, VERSIONS
 from packets import Kind, Message
-from server import DEADLINE, run, wait_until
+from server import DEADLINE, PLAIN_HTTP, run, wait_until
 
 ROOT, ADA, BOB = ((name, f"{name}-secret") for name in ["root", "ada", "bob"])
 ENFORCING = {"auth.required": "true", "auth.superusers": "user:root", "auth.bootstrap.user": ":".join(ROOT)}
@@ -135,6 +136,21 @@ def test_a_revocation_withholds_messages(server, connect):
     assert present.payloads(1) == absent.resume(server).payloads(1) == ["own"]
     present.disconnect()
     server.listed("present", missed=1)
+    assert "liftbridge_mqtt_missed_total 2" in httpx.get(f"{server.url}/metrics", auth=ROOT, **PLAIN_HTTP).text
+    assert "its user may not read the subject" in server.logged()
+
+
+def test_a_member_without_its_right_waits_and_says_why(server, connect):
+    worker = connect(server, "worker", keep=HOUR, login=ADA).subscribe("$share/workers/sensors/ada/+").disconnect()
+    rule = ["ada", "--deny", "read", "--subject", "sensors.ada.secret"]
+    server.admin("acl", "add", *rule)
+    connect(server, login=ROOT).publish("sensors/ada/secret", "held")
+    worker.resume(server)
+    assert "may not read" in wait_until(lambda: server.sessions()["worker"]["trouble"], "the cause of the wait")
+    assert worker.messages.empty()
+    server.admin("acl", "remove", *rule)
+    assert worker.payloads(1) == ["held"]
+    server.listed("worker", missed=0, trouble=None)
 
 
 def test_a_stored_qos_2_message_keeps_its_receipt_after_a_revocation(server, connect_bare):

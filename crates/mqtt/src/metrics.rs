@@ -32,7 +32,10 @@ pub(crate) struct Metrics {
     pub(crate) received: Counter,
     pub(crate) delivered: Counter,
     pub(crate) missed: Counter,
-    log_throttle: LogThrottle<LOG_PAUSE_SECONDS>,
+    /// Each kind of line has its own pause, so that a frequent one hides no other.
+    closed_log: LogThrottle<LOG_PAUSE_SECONDS>,
+    refused_log: LogThrottle<LOG_PAUSE_SECONDS>,
+    withheld_log: LogThrottle<LOG_PAUSE_SECONDS>,
 }
 
 impl Metrics {
@@ -43,7 +46,7 @@ impl Metrics {
         describe_counter!(REFUSED, "Messages of MQTT's clients that can never be stored, by reason.");
         describe_counter!(DELIVERED, "Messages that were sent to MQTT's clients.");
         describe_counter!(SKIPPED, "Messages that matched an MQTT subscription and were not sent, by reason.");
-        describe_counter!(MISSED, "Offsets that were removed before an MQTT session had passed them.");
+        describe_counter!(MISSED, "Offsets that an MQTT session has lost to their removal, or to the rules.");
         describe_counter!(CATCH_UP_RECORDS, "Records that were read for MQTT sessions that were away or slow.");
         counter!(CATCH_UP_RECORDS).increment(0);
         Self {
@@ -51,22 +54,30 @@ impl Metrics {
             received: counter!(RECEIVED),
             delivered: counter!(DELIVERED),
             missed: counter!(MISSED),
-            log_throttle: LogThrottle::default(),
+            closed_log: LogThrottle::default(),
+            refused_log: LogThrottle::default(),
+            withheld_log: LogThrottle::default(),
         }
     }
 
     pub(crate) fn on_closed(&self, client: &str, refusal: &Refusal) {
         counter!(CLOSED, "reason" => refusal.reason.label()).increment(1);
         let is_usual = matches!(refusal.reason, Reason::ShuttingDown | Reason::KeepAlive | Reason::Kicked);
-        if !is_usual && self.log_throttle.is_due() {
+        if !is_usual && self.closed_log.is_due() {
             warn!(client, reason = refusal.text, "an MQTT connection is closed");
         }
     }
 
     pub(crate) fn on_refused(&self, client: &str, refusal: &Refusal) {
         counter!(REFUSED, "reason" => refusal.reason.label()).increment(1);
-        if self.log_throttle.is_due() {
+        if self.refused_log.is_due() {
             warn!(client, reason = refusal.text, "an MQTT message is refused");
+        }
+    }
+
+    pub(crate) fn on_withheld(&self, client: &str, subject: &str) {
+        if self.withheld_log.is_due() {
+            warn!(client, subject, "an MQTT session misses a message, because its user may not read the subject");
         }
     }
 

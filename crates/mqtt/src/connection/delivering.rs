@@ -255,6 +255,10 @@ impl Connection {
     /// A message that this function drops goes back to its queue.
     fn send_locked(&mut self, locked: Box<Locked>) {
         let Some(subscription) = self.state.subscriptions.iter().find(|it| it.filter == locked.filter) else { return };
+        // A rule may have changed since the take. The queue keeps the message, so it does not count as missed.
+        if !self.may_read(&locked.delivery) {
+            return;
+        }
         let terms = subscription.options.terms_for(&locked.delivery.message);
         match self.send(&locked.delivery, terms, Source::Shared) {
             Ok(Some(id)) => drop(self.deliveries.locked_in_flight.insert(id, locked)),
@@ -304,8 +308,9 @@ impl Connection {
         let seconds_left = age.and_then(|age| message.seconds_left(age));
         let skipped = if attempt == Attempt::First && age.is_some() && age >= message.lifetime() {
             Skipped::Expired
-        } else if !self.caller.may(Need::on(Action::SubscribeToSubject, subject)) {
-            self.state.missed += 1;
+        } else if !self.may_read(delivery) {
+            self.count_missed(1);
+            self.context.metrics.on_withheld(&self.key.client_id, subject);
             Skipped::Denied
         } else if !self.output.packets.publish(&Outgoing { message, terms, id, attempt, seconds_left }) {
             Skipped::TooLarge
@@ -316,6 +321,10 @@ impl Connection {
         };
         self.context.metrics.on_skipped(skipped);
         Err(skipped)
+    }
+
+    fn may_read(&self, delivery: &Delivery) -> bool {
+        self.caller.may(Need::on(Action::SubscribeToSubject, &delivery.subject))
     }
 
     fn count_missed(&mut self, count: u64) {

@@ -119,7 +119,8 @@ def test_a_slow_disk_stops_delaying_acknowledgements(cluster, role):
         return well.try_admin("publish", "orders", "x").returncode == 0 and time.monotonic() - began < SLOW
 
     wait_until(is_publish_quick, "a quick acknowledgement")
-    assert orders(well)["leader"] != name
+    # The command may ask the slow server too, which learns of the new leader only after its next sync.
+    wait_until(lambda: orders(well)["leader"] != name, "another leader")
     wait_until(lambda: (it := member(well, name))["state"] == "live" and not it["controller"], "a plain member")
     check_named(name, sick, well, "is slow")
 

@@ -115,7 +115,8 @@ def test_a_schema_refuses_a_message(server, connect, tmp_path):
     assert device.subscribe("sensors/#").payloads(1) == ['{"temp":1}']
 
     assert device.publish("sensors/oslo", "", retain=True).payloads(1) == [""]
-    assert connect(server).subscribe("sensors/#").publish("sensors/bergen", '{"temp":3}').receive()[0] == "sensors/bergen"
+    newcomer = connect(server).subscribe("sensors/#")
+    assert newcomer.publish("sensors/bergen", '{"temp":3}').receive() == ("sensors/bergen", '{"temp":3}')
 
 
 def test_what_retention_removes_counts_as_missed(server, connect):

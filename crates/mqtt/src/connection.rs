@@ -13,7 +13,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use liftbridge_auth::Authorized;
 use liftbridge_broker::HeldSession;
 use liftbridge_gate::{Caller, GateSession};
@@ -117,7 +118,9 @@ impl Connection {
                 () = stopping.cancelled() => Reason::ShuttingDown.because("the server is stopping"),
             }
         };
-        let must_end = must_end.boxed().shared();
+        // Polling these three takes locks. A set polls its member only after that has woken the task.
+        let mut set_of_one = FuturesUnordered::from_iter([must_end.boxed()]);
+        let must_end = async move { set_of_one.select_next_some().await }.boxed().shared();
         let out_of_time = must_end.clone().then(|refusal| sleep(LAST_PACKETS_TIME).map(|()| refusal));
         tokio::select! {
             Err(end) = self.exchange(must_end) => end,
@@ -132,7 +135,12 @@ impl Connection {
             self.take_packets().await?;
             self.answer_publishes()?;
             self.deliver().await?;
+            let has_delivered_all = self.output.takes_deliveries();
             self.release_output().await?;
+            // A write usually ends at once, and then needs no round of its own.
+            if has_delivered_all && self.output.has_released() {
+                self.output.write().now_or_never();
+            }
             let deadline = [self.read_deadline(), self.publishes.deadline()].into_iter().flatten().min();
             let takes_packets = self.takes_packets();
             let reads_ahead = self.reads_ahead();

@@ -143,11 +143,29 @@ def test_a_truncated_message_is_not_delivered(server, connect):
     assert reader.resume(server).payloads(1) == ["kept"]
 
 
-def test_a_backup_has_sessions_and_retained_messages(new_server, connect, tmp_path):
-    store = tmp_path / "store"
-    old, new = new_server("old"), new_server("new")
-    old.use_store(store)
-    old.start()
+@pytest.fixture
+def store(tmp_path):
+    return tmp_path / "store"
+
+
+@pytest.fixture
+def old(new_server, store):
+    """A running server that can make backups."""
+    server = new_server("old")
+    server.use_store(store)
+    server.start()
+    return server
+
+
+@pytest.fixture
+def new(new_server, store):
+    """The server that restores them. It is not started yet."""
+    server = new_server("new")
+    server.use_store(store)
+    return server
+
+
+def test_a_backup_has_sessions_and_retained_messages(old, new, store, connect):
     reader = connect(old, "reader", keep=HOUR).subscribe("sensors/#")
     assert reader.publish("sensors/oslo", "handled").payloads(1) == ["handled"]
     reader.disconnect()
@@ -158,7 +176,6 @@ def test_a_backup_has_sessions_and_retained_messages(new_server, connect, tmp_pa
     old.admin("backup", "create", "monday")
     old.kill()
 
-    new.use_store(store)
     new.start()
     time.sleep(max(0, expires_at - time.monotonic()))
     new.admin("restore", "--from", store, "--backup", "monday", "--yes")
@@ -166,17 +183,12 @@ def test_a_backup_has_sessions_and_retained_messages(new_server, connect, tmp_pa
     assert connect(new).subscribe("config/#").receive() == ("config/unit", "celsius")
 
 
-def test_a_session_that_is_not_in_the_backup_skips_restored_messages(new_server, connect, tmp_path):
-    store = tmp_path / "store"
-    old, new = new_server("old"), new_server("new")
-    old.use_store(store)
-    old.start()
+def test_a_session_that_is_not_in_the_backup_skips_restored_messages(old, new, store, connect):
     old.create("mqtt.cmd")
     connect(old).publish("cmd/oslo", *numbered(3))
     old.admin("backup", "create", "monday")
     old.kill()
 
-    new.use_store(store)
     new.start()
     present, absent = (connect(new, name, keep=HOUR).subscribe("cmd/#") for name in ["present", "absent"])
     absent.disconnect()
@@ -186,11 +198,7 @@ def test_a_session_that_is_not_in_the_backup_skips_restored_messages(new_server,
     assert present.payloads(1) == absent.resume(new).payloads(1) == ["new"]
 
 
-def test_a_restore_in_two_steps_repeats_unacknowledged_messages(new_server, connect, tmp_path):
-    store = tmp_path / "store"
-    old, new = new_server("old"), new_server("new")
-    old.use_store(store)
-    old.start()
+def test_a_restore_in_two_steps_repeats_unacknowledged_messages(old, new, store, connect):
     old.create("mqtt.cmd")
     reader = connect(old, "reader", keep=HOUR, manual_ack=True).subscribe("#")
     assert reader.publish("cmd/oslo", "open").payloads(1) == ["open"]
@@ -199,7 +207,6 @@ def test_a_restore_in_two_steps_repeats_unacknowledged_messages(new_server, conn
     old.admin("backup", "create", "monday")
     old.kill()
 
-    new.use_store(store)
     new.start()
     for stream in ["mqtt", "mqtt.cmd"]:
         new.admin("restore", "--from", store, "--backup", "monday", "--streams", stream, "--yes")

@@ -189,8 +189,10 @@ impl Connection {
 
     /// The error says why the session waits.
     async fn repeat(&mut self, InFlight { packet_id, source, terms, .. }: InFlight) -> Result<(), String> {
-        let write =
-            |this: &mut Self, delivery: &Delivery| this.write(delivery, &terms, packet_id, Attempt::Repeated).is_ok();
+        let write = |this: &mut Self, delivery: &Delivery| {
+            let written = this.write(delivery, &terms, packet_id, Attempt::Repeated);
+            written.inspect_err(|skipped| this.count_if_withheld(delivery, *skipped)).is_ok()
+        };
         let is_sent = match source {
             None => {
                 self.output.packets.ack(Ack::Released, packet_id, None);
@@ -246,8 +248,10 @@ impl Connection {
         let source = Source::Retained(after.clone());
         let terms = DeliveryTerms { retain: true, ..subscription.options.terms_for(&routed.message) };
         let is_left_out = subscription.options.no_local && routed.publisher == self.key;
-        if let Some(delivery) = Delivery::new(routed.message, page.read_at).filter(|_| !is_left_out) {
-            let _ = self.send(&delivery, terms, source);
+        if let Some(delivery) = Delivery::new(routed.message, page.read_at).filter(|_| !is_left_out)
+            && let Err(skipped) = self.send(&delivery, terms, source)
+        {
+            self.count_if_withheld(&delivery, skipped);
         }
         Ok(())
     }
@@ -255,10 +259,6 @@ impl Connection {
     /// A message that this function drops goes back to its queue.
     fn send_locked(&mut self, locked: Box<Locked>) {
         let Some(subscription) = self.state.subscriptions.iter().find(|it| it.filter == locked.filter) else { return };
-        // A rule may have changed since the take. The queue keeps the message, so it does not count as missed.
-        if !self.may_read(&locked.delivery) {
-            return;
-        }
         let terms = subscription.options.terms_for(&locked.delivery.message);
         match self.send(&locked.delivery, terms, Source::Shared) {
             Ok(Some(id)) => drop(self.deliveries.locked_in_flight.insert(id, locked)),
@@ -267,6 +267,7 @@ impl Connection {
                 let error = "the message is larger than the subscriber's Maximum Packet Size".to_owned();
                 locked.settle(Verdict::Retry { error, delay: Some(RETRY_PAUSE) });
             }
+            // A rule has changed since the take. The queue keeps the message, so it does not count as missed.
             Err(Skipped::Denied) => {}
         }
     }
@@ -276,8 +277,9 @@ impl Connection {
         let was_away = self.deliveries.connected_at.get(&place.partition).is_some_and(|end| place.offset < *end);
         if let Some(terms) =
             terms.filter(|terms| !was_away || terms.qos != Qos::AtMostOnce || self.was_kept(&delivery.message))
+            && let Err(skipped) = self.send(delivery, terms, Source::Log(*place))
         {
-            let _ = self.send(delivery, terms, Source::Log(*place));
+            self.count_if_withheld(delivery, skipped);
         }
     }
 
@@ -308,9 +310,7 @@ impl Connection {
         let seconds_left = age.and_then(|age| message.seconds_left(age));
         let skipped = if attempt == Attempt::First && age.is_some() && age >= message.lifetime() {
             Skipped::Expired
-        } else if !self.may_read(delivery) {
-            self.count_missed(1);
-            self.context.metrics.on_withheld(&self.key.client_id, subject);
+        } else if !self.caller.may(Need::on(Action::SubscribeToSubject, subject)) {
             Skipped::Denied
         } else if !self.output.packets.publish(&Outgoing { message, terms, id, attempt, seconds_left }) {
             Skipped::TooLarge
@@ -323,8 +323,12 @@ impl Connection {
         Err(skipped)
     }
 
-    fn may_read(&self, delivery: &Delivery) -> bool {
-        self.caller.may(Need::on(Action::SubscribeToSubject, &delivery.subject))
+    /// The client has accepted an expiry and a size limit, but it does not know that a rule withholds a message.
+    fn count_if_withheld(&mut self, delivery: &Delivery, skipped: Skipped) {
+        if matches!(skipped, Skipped::Denied) {
+            self.count_missed(1);
+            self.context.metrics.on_withheld(&self.key.client_id, &delivery.subject);
+        }
     }
 
     fn count_missed(&mut self, count: u64) {

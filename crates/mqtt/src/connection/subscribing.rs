@@ -44,8 +44,10 @@ struct Granted {
 impl Connection {
     /// Counts the filters of a session that the client has returned to.
     pub(super) fn resume_subscriptions(&mut self) -> Result<(), Refusal> {
-        for Subscription { filter, options, .. } in self.state.subscriptions.clone() {
-            self.take_permit(&filter, options.qos)?;
+        for index in 0..self.state.subscriptions.len() {
+            let subscription = &self.state.subscriptions[index];
+            let filter = subscription.filter.clone();
+            self.take_permit(&filter, subscription.options.qos)?;
             self.start_member(&filter);
         }
         Ok(())

@@ -50,7 +50,9 @@ impl World {
         let log_start = self.replica(number, key).and_then(|replica| replica.log_start).unwrap_or_default();
         let (mut next, is_compacted) = (from.max(log_start), self.compacted.contains(&key.stream));
         for seen in &found.seen {
-            if next < seen.offset && !is_compacted && !found.damaged.iter().any(|damaged| damaged.contains(&next)) {
+            let is_gap = next < seen.offset && !found.damaged.iter().any(|damaged| damaged.contains(&next));
+            // After an unclean election, readers skip the offsets of the lost messages.
+            if is_gap && !is_compacted && !self.is_given_up(key) {
                 return Err(format!("{key} on server {number} has no offset {next}"));
             }
             next = seen.offset.next();

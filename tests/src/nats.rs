@@ -8,7 +8,8 @@ use futures_util::StreamExt as _;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
-use crate::server::{Output, left_out, within};
+use crate::cluster::lasting_address;
+use crate::server::{Output, TIMEOUT, left_out, within};
 
 /// Folders in which `nats-server` may be although they are not in the search path of ordinary users.
 const FOLDERS: [&str; 3] = ["/usr/sbin", "/usr/local/sbin", "/usr/local/bin"];
@@ -36,7 +37,9 @@ impl NatsServer {
             return None;
         };
         let arguments: Vec<String> = arguments.iter().map(ToString::to_string).collect();
-        Some(Self::run(binary, "-1", arguments).await)
+        // While the server is killed, the system could give a port of its own choice to another test.
+        let port = lasting_address().port().to_string();
+        Some(Self::run(binary, &port, arguments).await)
     }
 
     async fn run(binary: PathBuf, port: &str, arguments: Vec<String>) -> Self {
@@ -82,9 +85,9 @@ impl Killed {
     }
 }
 
-/// A client of the NATS server at this address. It has no timeout, because the tests have one.
+/// A client of the NATS server at this address. Its own timeouts never end before those of the tests.
 pub async fn client(address: &str) -> Client {
-    let connecting = ConnectOptions::new().request_timeout(None).connect(address);
+    let connecting = ConnectOptions::new().request_timeout(None).connection_timeout(2 * TIMEOUT).connect(address);
     within("a connection to NATS", connecting).await.expect("a NATS server lets clients in")
 }
 

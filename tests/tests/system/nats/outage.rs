@@ -24,7 +24,7 @@ async fn a_server_serves_without_nats_and_is_attached_whenever_it_is_there() {
     until_gauge(&server, "liftbridge_nats_messages_dropped_total{reason=\"disconnected\"}", "1").await;
     until_gauge(&server, CONNECTED, "0").await;
     let health = admin(&server, &["cluster", "health"]).await;
-    assert!(health.stdout.contains("misses messages from NATS"), "{}", health.stdout);
+    assert!(health.stdout.contains("misses messages from NATS"), "{health:?}");
 
     let nats_server = killed.restart().await;
     until_gauge(&server, CONNECTED, "1").await;

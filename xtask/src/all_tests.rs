@@ -51,6 +51,9 @@ const SECOND_CHANCES_MAX: usize = 3;
 /// The end of a panic's message if a test waited in vain, see `within` in `tests/src/server.rs`.
 const OUT_OF_TIME: &str = " did not happen within ";
 
+/// How many of the first lines of a panic, and of its last ones, are repeated at the end of the output.
+const KEPT_LINES: usize = 8;
+
 /// Runs what `cargo test --workspace` runs.
 pub(crate) fn run() -> Result<String, Failure> {
     run_tests(ALL)
@@ -85,7 +88,11 @@ fn run_tests(arguments: &[&str]) -> Result<String, Failure> {
             crate::workspace::run(cargo_test(SYSTEM)?.args(&names))?;
             Ok(format!("{left_out}, tried twice: {}", names.join(", ")))
         }
-        None => Err(Failure(format!("{} failed ({status})", shown(&command)))),
+        None => {
+            // Hundreds of lines of other targets follow a failure, and a long log is often cut to its end.
+            println!("{}", summary_of_failures(&results));
+            Err(Failure(format!("{} failed ({status})", shown(&command))))
+        }
     }
 }
 
@@ -118,21 +125,50 @@ fn worth_another_try(results: &[String], told: &[String]) -> Option<Vec<String>>
     if !failed_targets.all(|line| line.ends_with(SYSTEM_TARGET)) {
         return None;
     }
-    let failed = results.iter().filter_map(|line| line.strip_prefix("test ")?.strip_suffix(" ... FAILED"));
-    let names: Vec<String> = failed.map(str::to_owned).collect();
+    let names: Vec<String> = failed_tests(results).map(str::to_owned).collect();
     let are_few = (1..=SECOND_CHANCES_MAX).contains(&names.len());
     (are_few && names.iter().all(|name| ran_out_of_time(results, name))).then_some(names)
 }
 
 /// Whether the output of a failed test says that it waited in vain, and nothing else about its failure.
 fn ran_out_of_time(results: &[String], name: &str) -> bool {
-    let begin = format!("---- {name} stdout ----");
-    let output =
-        results.iter().skip_while(|line| **line != begin).skip(1).take_while(|line| !line.starts_with("---- "));
-    let output: Vec<&String> = output.collect();
-    // Each task of a test can panic by itself. The message is in the line after the place.
-    let mut panics = output.windows(2).filter(|lines| lines[0].contains(" panicked at ")).peekable();
-    panics.peek().is_some() && panics.all(|lines| lines[1].contains(OUT_OF_TIME))
+    let panics = panics_of(results, name);
+    // The message begins in the line after the place.
+    let is_out_of_time = |panic: &&[String]| panic.get(1).is_some_and(|message| message.contains(OUT_OF_TIME));
+    !panics.is_empty() && panics.iter().all(is_out_of_time)
+}
+
+fn failed_tests(results: &[String]) -> impl Iterator<Item = &str> {
+    let names = results.iter().filter_map(|line| line.strip_prefix("test ")?.strip_suffix(" ... FAILED"));
+    names.map(|name| name.trim_end_matches(" - should panic"))
+}
+
+/// The output of a failed test from each panic to the next one. Each task of a test can panic by itself.
+fn panics_of<'a>(results: &'a [String], name: &str) -> Vec<&'a [String]> {
+    let heading = format!("---- {name} stdout ----");
+    let after_heading = results.splitn(2, |line| *line == heading).nth(1).unwrap_or_default();
+    let mut outputs = after_heading.split(|line| line.starts_with("---- ") || line == "failures:");
+    let is_place = |line: &String| line.contains(" panicked at ");
+    let parts = outputs.next().unwrap_or_default().chunk_by(|_, next| !is_place(next));
+    parts.filter(|lines| lines.first().is_some_and(is_place)).collect()
+}
+
+/// Names each failed test above its panics.
+fn summary_of_failures(results: &[String]) -> String {
+    let mut summary = Vec::new();
+    for name in failed_tests(results) {
+        summary.push(format!("{name} has failed:"));
+        summary.extend(panics_of(results, name).into_iter().map(shortened));
+    }
+    summary.join("\n")
+}
+
+/// A message can include the log of a server, whose reason to stop is at its end.
+fn shortened(lines: &[String]) -> String {
+    if lines.len() <= 2 * KEPT_LINES {
+        return lines.join("\n");
+    }
+    format!("{}\n...\n{}", lines[..KEPT_LINES].join("\n"), lines[lines.len() - KEPT_LINES..].join("\n"))
 }
 
 #[cfg(test)]
@@ -149,6 +185,21 @@ mod tests {
             "test cluster::a ... FAILED\ntest cluster::b ... ok\n---- cluster::a stdout ----\n\n\
              thread 'cluster::a' panicked at tests/src/server.rs:32:19:\n{message}\nnote: run with `RUST_BACKTRACE=1`\n"
         )
+    }
+
+    #[test]
+    fn the_panic_of_a_failed_test_is_repeated_without_the_output_of_later_targets() {
+        let output = failure("a message is missing") + "failures:\n    cluster::a\ntest other::c ... ok\n";
+        assert_eq!(
+            summary_of_failures(&lines(&output)),
+            "cluster::a has failed:\nthread 'cluster::a' panicked at tests/src/server.rs:32:19:\n\
+             a message is missing\nnote: run with `RUST_BACKTRACE=1`"
+        );
+
+        let long = failure(&format!("the server has ended:\n{}the disk is full", "a line of its log\n".repeat(100)));
+        let summary = summary_of_failures(&lines(&long));
+        assert!(summary.contains("the server has ended") && summary.contains("the disk is full"), "{summary}");
+        assert!(summary.lines().count() < 20, "{summary}");
     }
 
     #[test]

@@ -162,11 +162,15 @@ impl World {
         self.keep_clients_busy()
     }
 
-    /// Waits until every server can take replicas, and every replica is in sync.
+    /// Waits until every server can take replicas, and every partition has all its replicas in sync.
     pub(super) fn await_all_in_sync(&mut self) -> Verdict {
         self.wait_until(HEALING_MAX, |world, state| {
             if let Some(amiss) = world.what_is_amiss_with_servers(state) {
                 return Err(amiss);
+            }
+            // The controller adds these by itself, even without automatic balancing. Its moves would disturb a test.
+            if state.can_add_replicas() {
+                return Err("a partition lacks a replica that a server could take".to_owned());
             }
             let mut partitions = state.streams().iter().flat_map(|stream| &stream.partitions);
             let behind = partitions.find(|agreed| agreed.isr.len() < agreed.replicas.len());

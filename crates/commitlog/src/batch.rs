@@ -34,7 +34,8 @@ pub use header::{
     BATCH_BYTES_MAX, BatchHeader, FORMAT_VERSION, HEADER_BYTES, LEADER_PART_BYTES, LeaderPart, ProducerStamp,
 };
 pub use kafka_body::{
-    KAFKA_NULL_HEADER, KAFKA_TIME_HEADER, empty_means_null, kafka_epoch, kafka_offset, kafka_producer_time, kafka_time,
+    KAFKA_NULL_HEADER, KAFKA_NULL_MARK, KAFKA_TIME_HEADER, empty_means_null, kafka_epoch, kafka_offset,
+    kafka_producer_time, kafka_time,
 };
 pub use open_batch::{OpenBatch, RecordView, RecordViews};
 pub use records::Records;

@@ -123,7 +123,7 @@ mod transactions;
 
 pub use batch::{
     BATCH_BYTES_MAX, Batch, BatchBuilder, BatchError, BatchHeader, BatchRole, Content, EncodedBatch, EncodedBatchError,
-    EncodedBatchRules, FORMAT_VERSION, HEADER_BYTES, KAFKA_NULL_HEADER, KAFKA_TIME_HEADER, KafkaRules,
+    EncodedBatchRules, FORMAT_VERSION, HEADER_BYTES, KAFKA_NULL_HEADER, KAFKA_NULL_MARK, KAFKA_TIME_HEADER, KafkaRules,
     LEADER_PART_BYTES, LeaderPart, MergeWriter, OpenBatch, ProducerStamp, RecordView, RecordViews, Records,
     empty_means_null, kafka_epoch, kafka_offset, kafka_producer_time, kafka_time, merged_offset,
 };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_auth::Owner;
-use liftbridge_commitlog::{KAFKA_NULL_HEADER, Record};
+use liftbridge_commitlog::{KAFKA_NULL_HEADER, KAFKA_NULL_MARK, Record};
 use liftbridge_types::internal_streams::MQTT_SESSIONS;
 use liftbridge_types::{Header, MESSAGE_ID_HEADER, Message, REPLY_HEADER, SUBJECT_HEADER};
 use serde::{Deserialize, Serialize};
@@ -121,7 +121,7 @@ impl TopicMessage {
             (QOS, Some(["0", "1", "2"][self.qos as usize].into())),
             (RETAIN, self.retain.then(|| "1".into())),
             // This deletes the retained message. As a null value it passes any schema, and compaction deletes the key.
-            (KAFKA_NULL_HEADER, (self.retain && self.payload.is_empty()).then(|| "true".into())),
+            (KAFKA_NULL_HEADER, (self.retain && self.payload.is_empty()).then(|| KAFKA_NULL_MARK.into())),
             (CLIENT, Some(publisher.client_id.clone().into())),
             (USER, publisher.user.clone().map(Bytes::from)),
             (CONTENT_TYPE, content_type.clone().map(Bytes::from)),

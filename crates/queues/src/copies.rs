@@ -4,7 +4,7 @@
 use std::str::FromStr;
 
 use bytes::Bytes;
-use liftbridge_commitlog::{KAFKA_NULL_HEADER, Record};
+use liftbridge_commitlog::{KAFKA_NULL_HEADER, KAFKA_NULL_MARK, Record};
 use liftbridge_types::{
     DELAY_HEADER, DELIVER_AT_HEADER, DUPLICATE_HEADER, HEADER_COUNT_MAX, Header, MESSAGE_ID_HEADER, Message,
     NATS_MESSAGE_ID_HEADER, Offset, PartitionId, StreamId, TIME_TO_LIVE_HEADER, Timestamp,
@@ -108,7 +108,7 @@ impl DeadLetter {
         }
         added.extend([
             header(DEAD_LETTER_PREFIX, "Body", "left-out".to_owned()),
-            header(KAFKA_NULL_HEADER, "", "true".to_owned()),
+            header(KAFKA_NULL_HEADER, "", KAFKA_NULL_MARK.to_owned()),
         ]);
         copy(&Record { key: None, value: Bytes::new(), headers: Vec::new(), ..*record }, added, id)
     }

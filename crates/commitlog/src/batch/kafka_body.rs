@@ -17,6 +17,8 @@ use crate::record::encode_record;
 pub const KAFKA_TIME_HEADER: &str = "Kafka-Timestamp";
 /// The header by which other readers tell Kafka's null value from an empty one.
 pub const KAFKA_NULL_HEADER: &str = "Kafka-Null";
+/// The value of [`KAFKA_NULL_HEADER`].
+pub const KAFKA_NULL_MARK: &str = "true";
 /// Headers that have a meaning in our encoding. In a Kafka record they have none, so they get [`PREFIX`].
 const MEANINGFUL_HEADERS: [&[u8]; 5] = [
     SUBJECT_HEADER,
@@ -26,8 +28,6 @@ const MEANINGFUL_HEADERS: [&[u8]; 5] = [
     KAFKA_NULL_HEADER.as_bytes(),
 ];
 const PREFIX: &str = "Kafka-";
-/// The value of [`KAFKA_NULL_HEADER`].
-const NULL_MARK: &str = "true";
 /// The size at which our records are split into several Kafka batches. Our batches can be larger than clients accept.
 const CONVERTED_BYTES_TARGET: usize = 1000 * 1000;
 /// What a record of a Kafka batch takes in our encoding besides its payload. An estimate.
@@ -171,7 +171,10 @@ impl Batch {
                 (record.time != NO_TIME).then(|| Header { name: KAFKA_TIME_HEADER.into(), value: time.1.clone() }),
             );
             headers.extend(
-                record.value.is_none().then(|| Header { name: KAFKA_NULL_HEADER.into(), value: NULL_MARK.into() }),
+                record
+                    .value
+                    .is_none()
+                    .then(|| Header { name: KAFKA_NULL_HEADER.into(), value: KAFKA_NULL_MARK.into() }),
             );
             let (delta, value) = (record.offset_delta, record.value.unwrap_or_default());
             encode_record(&mut plain, usize::MAX, delta, delta.into(), record.key, value, &headers)
@@ -244,7 +247,7 @@ pub fn kafka_producer_time<'a>(headers: impl Iterator<Item = (&'a [u8], &'a [u8]
 pub fn empty_means_null<'a>(has_key: bool, mut headers: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> bool {
     headers.any(|(name, value)| {
         (name == TIME_TO_LIVE_HEADER.as_bytes() && has_key)
-            || (name == KAFKA_NULL_HEADER.as_bytes() && value == NULL_MARK.as_bytes())
+            || (name == KAFKA_NULL_HEADER.as_bytes() && value == KAFKA_NULL_MARK.as_bytes())
     })
 }
 

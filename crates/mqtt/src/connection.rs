@@ -137,9 +137,9 @@ impl Connection {
             self.deliver().await?;
             let has_delivered_all = self.output.takes_deliveries();
             self.release_output().await?;
-            // A write usually ends at once, and then needs no round of its own.
-            if has_delivered_all && self.output.has_released() {
-                self.output.write().now_or_never();
+            // This saves a round. But if deliveries wait for room, `select!` must write, so that a round follows.
+            if has_delivered_all {
+                self.output.write_without_waiting();
             }
             let deadline = [self.read_deadline(), self.publishes.deadline()].into_iter().flatten().min();
             let takes_packets = self.takes_packets();

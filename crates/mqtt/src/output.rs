@@ -3,6 +3,7 @@
 use std::io;
 use std::pin::Pin;
 
+use futures_util::FutureExt as _;
 use liftbridge_pool::Claim;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
@@ -61,6 +62,14 @@ impl Output {
         self.written = 0;
         self.released = 0;
         self.first_release = 0;
+        self.claim.force(0);
+    }
+
+    /// Writes as much of what is released as the socket takes at once. That is usually all of it.
+    pub(crate) fn write_without_waiting(&mut self) {
+        if self.has_released() {
+            self.write().now_or_never();
+        }
     }
 
     /// Writes all packets, and tells the client that there are no more.
@@ -81,5 +90,33 @@ impl Output {
             }
         }
         socket.flush().await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_pool::{Pool, Purpose};
+    use tokio::io::AsyncReadExt;
+
+    use super::*;
+
+    const PINGRESP: &[u8] = b"\xD0\x00";
+
+    #[tokio::test]
+    async fn memory_is_claimed_until_the_client_has_taken_all_bytes() {
+        let pool = Pool::of_bytes(Purpose { label: "test", refusal: "full" }, 1 << 20);
+        let (socket, mut client) = tokio::io::duplex(PINGRESP.len());
+        let mut output = Output::new(socket, pool.claim(None));
+        output.packets.pingresp();
+        output.packets.pingresp();
+        output.release();
+
+        for claimed_bytes in [2 * PINGRESP.len(), 0] {
+            output.write_without_waiting();
+            assert_eq!(output.claim.size(), claimed_bytes);
+            let mut packet = [0; PINGRESP.len()];
+            client.read_exact(&mut packet).await.unwrap();
+            assert_eq!(packet, PINGRESP);
+        }
     }
 }

@@ -189,23 +189,23 @@ impl Connection {
 
     /// The error says why the session waits.
     async fn repeat(&mut self, InFlight { packet_id, source, terms, .. }: InFlight) -> Result<(), String> {
-        let write = |this: &mut Self, delivery: &Delivery| {
-            let written = this.write(delivery, &terms, packet_id, Attempt::Repeated);
-            written.inspect_err(|skipped| this.count_if_withheld(delivery, *skipped)).is_ok()
+        let Some(source) = source else {
+            self.output.packets.ack(Ack::Released, packet_id, None);
+            self.state.window.on_repeated();
+            return Ok(());
         };
-        let is_sent = match source {
-            None => {
-                self.output.packets.ack(Ack::Released, packet_id, None);
-                true
-            }
-            Some(Source::Log(place)) => {
-                let logged = self.subscriber.message_at(place).await?;
+        let write = |this: &mut Self, delivery: &Delivery| {
+            this.write(delivery, &source, &terms, packet_id, Attempt::Repeated).is_ok()
+        };
+        let is_sent = match &source {
+            Source::Log(place) => {
+                let logged = self.subscriber.message_at(*place).await?;
                 self.count_missed(logged.is_none().into());
                 logged.is_some_and(|logged| write(self, &logged.delivery))
             }
-            Some(Source::Retained(topic)) => {
+            Source::Retained(topic) => {
                 let mqtt = self.context.broker.mqtt();
-                let page = match Filter::try_from(topic) {
+                let page = match Filter::try_from(topic.clone()) {
                     Ok(filter) => {
                         mqtt.retained(&self.admitted, filter, String::new()).await.map_err(|it| it.to_string())?
                     }
@@ -214,7 +214,7 @@ impl Connection {
                 let delivery = page.messages.into_iter().find_map(|routed| Delivery::new(routed.message, mqtt.now()));
                 delivery.is_some_and(|delivery| write(self, &delivery))
             }
-            Some(Source::Shared) => false,
+            Source::Shared => false,
         };
         match is_sent {
             true => self.state.window.on_repeated(),
@@ -248,10 +248,9 @@ impl Connection {
         let source = Source::Retained(after.clone());
         let terms = DeliveryTerms { retain: true, ..subscription.options.terms_for(&routed.message) };
         let is_left_out = subscription.options.no_local && routed.publisher == self.key;
-        if let Some(delivery) = Delivery::new(routed.message, page.read_at).filter(|_| !is_left_out)
-            && let Err(skipped) = self.send(&delivery, terms, source)
-        {
-            self.count_if_withheld(&delivery, skipped);
+        if let Some(delivery) = Delivery::new(routed.message, page.read_at).filter(|_| !is_left_out) {
+            // A skipped message is counted already.
+            let _ = self.send(&delivery, terms, source);
         }
         Ok(())
     }
@@ -267,7 +266,7 @@ impl Connection {
                 let error = "the message is larger than the subscriber's Maximum Packet Size".to_owned();
                 locked.settle(Verdict::Retry { error, delay: Some(RETRY_PAUSE) });
             }
-            // A rule has changed since the take. The queue keeps the message, so it does not count as missed.
+            // A rule has changed since the take.
             Err(Skipped::Denied) => {}
         }
     }
@@ -277,19 +276,19 @@ impl Connection {
         let was_away = self.deliveries.connected_at.get(&place.partition).is_some_and(|end| place.offset < *end);
         if let Some(terms) =
             terms.filter(|terms| !was_away || terms.qos != Qos::AtMostOnce || self.was_kept(&delivery.message))
-            && let Err(skipped) = self.send(delivery, terms, Source::Log(*place))
         {
-            self.count_if_withheld(delivery, skipped);
+            // A skipped message is counted already.
+            let _ = self.send(delivery, terms, Source::Log(*place));
         }
     }
 
     /// Sends a new message, and returns its packet id if it needs an ack.
     fn send(&mut self, delivery: &Delivery, terms: DeliveryTerms, source: Source) -> Result<Option<PacketId>, Skipped> {
         if terms.qos == Qos::AtMostOnce {
-            return self.write(delivery, &terms, 0, Attempt::First).map(|()| None);
+            return self.write(delivery, &source, &terms, 0, Attempt::First).map(|()| None);
         }
         let id = self.state.window.free_id();
-        self.write(delivery, &terms, id, Attempt::First)?;
+        self.write(delivery, &source, &terms, id, Attempt::First)?;
         if terms.qos == Qos::ExactlyOnce {
             self.save_before_output();
         }
@@ -301,6 +300,7 @@ impl Connection {
     fn write(
         &mut self,
         delivery: &Delivery,
+        source: &Source,
         terms: &DeliveryTerms,
         id: PacketId,
         attempt: Attempt,
@@ -320,15 +320,13 @@ impl Connection {
             return Ok(());
         };
         self.context.metrics.on_skipped(skipped);
-        Err(skipped)
-    }
-
-    /// The client has accepted an expiry and a size limit, but it does not know that a rule withholds a message.
-    fn count_if_withheld(&mut self, delivery: &Delivery, skipped: Skipped) {
-        if matches!(skipped, Skipped::Denied) {
+        // The client has accepted an expiry and a size limit, but it does not know that a rule withholds a message.
+        // A shared message is not missed, because its queue keeps it.
+        if matches!(skipped, Skipped::Denied) && *source != Source::Shared {
             self.count_missed(1);
-            self.context.metrics.on_withheld(&self.key.client_id, &delivery.subject);
+            self.context.metrics.on_withheld(&self.key.client_id, subject);
         }
+        Err(skipped)
     }
 
     fn count_missed(&mut self, count: u64) {

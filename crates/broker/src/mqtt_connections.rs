@@ -40,15 +40,10 @@ impl Pauses {
 
 #[derive(Debug, Default)]
 struct Connections {
-    by_number: BTreeMap<u64, Connection>,
+    by_number: BTreeMap<u64, EvictionSender>,
+    /// The numbers of the connections that have a session, by the partition of `__mqtt` that has given it.
+    opened: BTreeMap<u32, BTreeSet<u64>>,
     last_number: u64,
-}
-
-#[derive(Debug)]
-struct Connection {
-    eviction: EvictionSender,
-    /// The partition of `__mqtt` that has given it a session.
-    opened_in: Option<u32>,
 }
 
 /// It is closed when its connection has saved the session for the last time.
@@ -61,16 +56,23 @@ impl MqttConnections {
         let mut connections = self.connections.lock();
         let number = now.as_nanos().unsigned_abs().max(connections.last_number + 1);
         connections.last_number = number;
-        connections.by_number.insert(number, Connection { eviction, opened_in: None });
+        connections.by_number.insert(number, eviction);
         number
     }
 
     pub(crate) fn on_opened(&self, number: u64, partition: u32) {
-        self.connections.lock().by_number.entry(number).and_modify(|connection| connection.opened_in = Some(partition));
+        let mut connections = self.connections.lock();
+        if connections.by_number.contains_key(&number) {
+            connections.opened.entry(partition).or_default().insert(number);
+        }
     }
 
     pub(crate) fn remove(&self, number: u64) {
-        self.connections.lock().by_number.remove(&number);
+        let mut connections = self.connections.lock();
+        connections.by_number.remove(&number);
+        for numbers in connections.opened.values_mut() {
+            numbers.remove(&number);
+        }
     }
 
     pub(crate) fn has_had_any(&self) -> bool {
@@ -82,19 +84,18 @@ impl MqttConnections {
     }
 
     pub(crate) fn opened_in(&self, partition: u32) -> BTreeSet<u64> {
-        let connections = self.connections.lock();
-        connections.by_number.iter().filter(|(_, it)| it.opened_in == Some(partition)).map(|(it, _)| *it).collect()
+        self.connections.lock().opened.get(&partition).cloned().unwrap_or_default()
     }
 
     pub(crate) fn evict(&self, number: u64, reason: Eviction) -> Option<EvictionSender> {
-        let eviction = self.connections.lock().by_number.get(&number)?.eviction.clone();
+        let eviction = self.connections.lock().by_number.get(&number)?.clone();
         eviction.send_replace(Some(reason));
         Some(eviction)
     }
 
     pub(crate) fn evict_all(&self, reason: Eviction) {
-        for connection in self.connections.lock().by_number.values() {
-            connection.eviction.send_replace(Some(reason));
+        for eviction in self.connections.lock().by_number.values() {
+            eviction.send_replace(Some(reason));
         }
     }
 }
@@ -102,6 +103,20 @@ impl MqttConnections {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_partition_lists_the_connections_that_it_has_opened_while_they_last() {
+        let connections = MqttConnections::default();
+        let add = |()| connections.add(watch::Sender::new(None), Timestamp::from_nanos(0));
+        let [open, elsewhere, closed, closed_early, _connecting] = [(); 5].map(add);
+        connections.on_opened(open, 1);
+        connections.on_opened(elsewhere, 2);
+        connections.on_opened(closed, 1);
+        connections.remove(closed);
+        connections.remove(closed_early);
+        connections.on_opened(closed_early, 1);
+        assert_eq!(connections.opened_in(1), BTreeSet::from([open]));
+    }
 
     #[test]
     fn a_pause_is_noticed_before_and_after_the_next_tick() {

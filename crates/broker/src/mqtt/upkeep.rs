@@ -32,9 +32,10 @@ const WILLS_REFUSED: &str = "liftbridge_mqtt_wills_refused_total";
 pub(crate) async fn maintain_sessions(node: Weak<Node>) {
     metrics::describe_counter!(WILLS_REFUSED, "Wills of MQTT's clients that their stream or a table has refused.");
     let mut comparing = JoinSet::new();
+    let began = Instant::now();
     // Otherwise the first tick would hide a pause before it.
     if let Some(node) = node.upgrade() {
-        node.mqtt_connections.pauses.write().on_tick(Instant::now());
+        node.mqtt_connections.pauses.write().on_tick(began);
     }
     for tick in 1.. {
         let Some(broker) = Node::after(&node, TICK).await.map(Broker::of) else { return };
@@ -48,7 +49,7 @@ pub(crate) async fn maintain_sessions(node: Weak<Node>) {
         }
         for partition in (0..MQTT_SESSIONS.partitions).filter_map(PartitionId::new) {
             if let Ok(shard) = broker.mqtt().sessions_here(partition).await {
-                let task = || publish_wills(Weak::clone(&node), Arc::clone(&shard));
+                let task = || publish_wills(Weak::clone(&node), Arc::clone(&shard), began);
                 broker.node.coordinators.mqtt_sessions.run_beside(partition, &shard, task);
             }
         }
@@ -60,10 +61,10 @@ pub(crate) async fn maintain_sessions(node: Weak<Node>) {
 }
 
 /// Runs until the machine fails. The next tick starts it again.
-async fn publish_wills(node: Weak<Node>, shard: Arc<Shard<Sessions>>) {
+async fn publish_wills(node: Weak<Node>, shard: Arc<Shard<Sessions>>, ticks_began: Instant) {
     let mut begun = BTreeSet::new();
     let mut publishing = JoinSet::new();
-    while let Some(broker) = Node::after(&node, WILL_TICK).await.map(Broker::of) {
+    while let Some(broker) = Node::after(&node, until_will_tick(ticks_began)).await.map(Broker::of) {
         while let Some(Ok(connection)) = publishing.try_join_next() {
             begun.remove(&connection);
         }
@@ -78,6 +79,12 @@ async fn publish_wills(node: Weak<Node>, shard: Arc<Shard<Sessions>>) {
             });
         }
     }
+}
+
+/// All partitions look for wills at the same moments, so that an idle server wakes up once for all of them.
+fn until_will_tick(ticks_began: Instant) -> Duration {
+    let since_tick = Duration::from_nanos_u128(ticks_began.elapsed().as_nanos() % WILL_TICK.as_nanos());
+    WILL_TICK.saturating_sub(since_tick)
 }
 
 /// An operator makes a stream read-only for a while. A mirror, which has another error, stays so.
@@ -164,10 +171,24 @@ impl MqttCalls<'_> {
         for number in opened.difference(&holders) {
             connections.evict(*number, Eviction::CutOff);
         }
-        let gone = holders.into_iter().filter(|number| !connections.contains(*number));
+        // Only the few holders outside `opened` are looked up, because they may have opened meanwhile.
+        let gone = holders.difference(&opened).copied().filter(|number| !connections.contains(*number));
         let gone = Vec::from_iter(gone.map(|number| ConnectionId { server: self.this_server(), number }));
         if !gone.is_empty() {
             let _ = self.ask_sessions(partition, SessionRequest::Abandon(gone)).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_partition_that_begins_late_joins_the_ticks_of_the_others() {
+        let began = Instant::now();
+        assert_eq!(until_will_tick(began), WILL_TICK);
+        tokio::time::advance(WILL_TICK * 3 + WILL_TICK / 4).await;
+        assert_eq!(until_will_tick(began), WILL_TICK * 3 / 4);
     }
 }

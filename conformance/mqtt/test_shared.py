@@ -1,5 +1,6 @@
 """Shared subscriptions."""
 
+import pytest
 from devices import HOUR, V3, numbered
 from server import wait_until
 
@@ -51,6 +52,29 @@ def test_the_queue_of_an_absent_member_cannot_be_deleted(server, connect):
     server.admin("queues", "seek", JOBS, "--to", "end", "--yes")
     connect(server).publish("jobs/a", "kept")
     assert worker.resume(server).payloads(1) == ["kept"]
+
+
+@pytest.mark.parametrize("failover", [["switch"], ["takeover", "--yes"]])
+def test_a_link_neither_copies_the_queue_nor_stops_it_at_a_failover(server, new_server, connect, failover):
+    worker = connect(server).subscribe(JOBS)
+    server.admin("queues", "create", "ordinary", "--stream", "mqtt")
+    standby = new_server("standby")
+    standby.start()
+    server.admin("links", "add", "standby", "--servers", standby.grpc)
+    standby.admin("links", "add", "plant", "--servers", server.grpc)
+    standby.admin("links", "mirror", "plant", "mqtt")
+    copies = wait_until(lambda: standby.shown("queues", "list"), "the copy of the ordinary queue")
+    assert [copy["queue"] for copy in copies] == ["ordinary"]
+
+    standby_worker = connect(standby).subscribe(JOBS)
+    connect(server).publish("jobs/a", "before")
+    assert worker.payloads(1) == standby_worker.payloads(1) == ["before"]
+
+    report = standby.admin("links", *failover, "mqtt", "--link", "plant")
+    assert b"ordinary" in report
+    assert b"$share" not in report + standby.admin("links", "status")
+    connect(standby).publish("jobs/a", "after")
+    assert worker.payloads(1) == standby_worker.payloads(1) == ["after"]
 
 
 def test_a_group_follows_a_new_stream(server, connect):

@@ -166,6 +166,7 @@ pub use publish::{
     BatchPublisher, DescribedProducers, DirectPublisher, PublishedBatch, Publisher, SubjectOutcome, SubjectPublisher,
     SubjectRefusal, SubjectReply, SubjectSubscriber, SubjectSubscribers, Waiting,
 };
+pub use queue_state::topic_filter::is_shared_subscription;
 pub use queues::{
     BlockedQueue, CopyRight, DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, Discard, GiveQueue,
     IfGone, PutQueue, PutQueueMode, QueuePartition, QueuePlan, QueueWorker, ReadDeadLetters, RemoveQueue, Replay,

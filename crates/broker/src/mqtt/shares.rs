@@ -15,7 +15,7 @@ use liftbridge_types::GroupId;
 
 use super::tables::{with_retries, wrong_answer};
 use crate::broker::MqttCalls;
-use crate::queue_state::topic_filter::{MQTT_ENDED, MQTT_STREAM, TopicFilter};
+use crate::queue_state::topic_filter::{MQTT_ENDED, MQTT_STREAM, TopicFilter, is_shared_subscription};
 use crate::queues::{QueuePlan, RemoveQueue};
 
 /// MQTT has no limit of attempts and no delay between them.
@@ -60,7 +60,7 @@ impl MqttCalls<'_> {
 
     /// The queue of a filter, as far as this server knows.
     pub fn share(self, filter: &Filter) -> Option<Arc<Queue>> {
-        self.broker.queues().known(filter.as_str()).filter(|queue| queue.texts().contains_key(MQTT_STREAM))
+        self.broker.queues().known(filter.as_str()).filter(|queue| is_shared_subscription(queue))
     }
 
     async fn write_share(
@@ -72,7 +72,7 @@ impl MqttCalls<'_> {
         let queues = self.broker.queues();
         let changed = || QueueError::unavailable("the queue of the shared subscription is being changed");
         let mut queue = match queues.known(filter.as_str()) {
-            Some(queue) if TopicFilter::of(&queue).is_none() => return Err(QueueError::Exists(queue.name.to_string())),
+            Some(queue) if !is_shared_subscription(&queue) => return Err(QueueError::Exists(queue.name.to_string())),
             Some(queue) if queue.texts().contains_key(MQTT_ENDED) => {
                 queues.remove(Authorized::internal(RemoveQueue(queue))).await?;
                 return Err(changed());
@@ -102,7 +102,7 @@ impl MqttCalls<'_> {
 
     /// Deletes those of these queues that are shared subscriptions without a member.
     pub(super) async fn end_unused_shares(self, mut queues: Vec<Arc<Queue>>) -> Result<(), MqttError> {
-        queues.retain(|queue| TopicFilter::of(queue).is_some());
+        queues.retain(|queue| is_shared_subscription(queue));
         if queues.is_empty() {
             return Ok(());
         }

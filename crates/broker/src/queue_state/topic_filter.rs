@@ -11,6 +11,12 @@ pub(crate) const MQTT_STREAM: &str = "liftbridge.mqtt.stream";
 /// The text of such a queue when it has no member, and is about to be deleted.
 pub(crate) const MQTT_ENDED: &str = "liftbridge.mqtt.ended";
 
+/// Whether the queue belongs to a shared subscription of MQTT. Its members are sessions, which stay in their cluster.
+/// So a link does not copy such a queue, and a failover does not stop it.
+pub fn is_shared_subscription(queue: &Queue) -> bool {
+    queue.texts().contains_key(MQTT_STREAM)
+}
+
 #[derive(Debug)]
 pub(crate) struct TopicFilter {
     pub(crate) filter: Filter,

@@ -19,7 +19,7 @@ use super::replaying::{LetterEnds, Redelivered};
 use super::targets::{own_dead_letter_stream, targets_of};
 use crate::broker::QueueCalls;
 use crate::errors::{CreateStreamError, NotAgreed};
-use crate::queue_state::topic_filter::{MQTT_ENDED, TopicFilter};
+use crate::queue_state::topic_filter::{MQTT_ENDED, is_shared_subscription};
 use crate::requests::CreateStream;
 use crate::streams::QUEUES;
 
@@ -375,10 +375,9 @@ impl QueueCalls<'_> {
     /// When it belongs to a shared subscription of MQTT, or the cluster cannot commit the change.
     pub async fn remove(self, request: Authorized<RemoveQueue>) -> Result<(), QueueError> {
         let RemoveQueue(queue) = request.request();
-        // Its absent members would miss all messages until one of them returns, and never learn of it. A link can
-        // copy such a queue into a cluster without MQTT, where only an operator can delete it.
-        let is_shared_subscription = TopicFilter::of(queue).is_some() && self.broker.mqtt().has_tables();
-        if is_shared_subscription && !queue.texts().contains_key(MQTT_ENDED) {
+        // Its absent members would miss all messages until one of them returns, and never learn of it. A restore can
+        // bring such a queue into a cluster without MQTT, where only an operator can delete it.
+        if is_shared_subscription(queue) && self.broker.mqtt().has_tables() && !queue.texts().contains_key(MQTT_ENDED) {
             return Err(invalid(
                 "the queue belongs to a shared subscription of MQTT, and is deleted when no session has that: \
                  end its sessions with `mqtt kick`, or skip its backlog with `queues seek`",

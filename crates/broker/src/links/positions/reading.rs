@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use super::{FoundPositions, Outputs, PositionKind, Positions, QueueDefinition};
 use crate::broker::LinkCalls;
 use crate::links::queue_states::StateSummary;
+use crate::queue_state::topic_filter::is_shared_subscription;
 use crate::streams::CURSORS;
 
 /// How long one partition of a table may take. The server that has asked must still get the others.
@@ -137,6 +138,7 @@ impl LinkCalls<'_> {
     /// Its other entries say which streams it has.
     pub async fn queue_positions(self, streams: &BTreeSet<String>) -> FoundPositions {
         let mut queues = self.broker.queues().all();
+        queues.retain(|queue| !is_shared_subscription(queue));
         queues.retain(|queue| queue.streams.keys().any(|name| streams.contains(name.as_str())));
         let mut found = FoundPositions::default();
         for result in self.broker.queues().survey_work(queues).await {

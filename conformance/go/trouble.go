@@ -67,8 +67,14 @@ func readOnBehindPause(ctx context.Context, client lift.Client) error {
 	if err := expect(ctx, values, "before"); err != nil {
 		return err
 	}
-	if err := consumer.Checkpoint(ctx); err != nil {
-		return err
+	// The client notes an offset only after its handler has returned, so a checkpoint can come too early.
+	for position := int64(-1); position == -1; {
+		if err := consumer.Checkpoint(ctx); err != nil {
+			return err
+		}
+		if position, err = client.FetchCursor(ctx, "__group:dozers", "dozing", 0); err != nil {
+			return err
+		}
 	}
 	if err := client.PauseStream(ctx, "dozing"); err != nil {
 		return err

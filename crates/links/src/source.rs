@@ -110,7 +110,7 @@ impl Links {
 
     /// For each stream, where the queues that read it and that the caller may see put their dead letters and retries.
     fn queue_targets(&self, caller: &Caller) -> BTreeMap<String, BTreeSet<String>> {
-        let queues = self.local().state(|state| Vec::from_iter(state.queues().iter().cloned()));
+        let queues = self.broker.queues().all();
         let mut all = BTreeMap::<String, BTreeSet<String>>::new();
         for queue in queues.iter().filter(|it| caller.may(Need::on(Action::DescribeConsumerGroups, it.name.as_str()))) {
             let mut targets = own_streams_of(queue);

@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use liftbridge_broker::{
-    LinkError, LinkRefusal, Outputs, PositionKind, Positions, is_shared_subscription, own_streams_of,
-};
+use liftbridge_broker::{LinkError, LinkRefusal, Outputs, PositionKind, Positions, own_streams_of};
 use liftbridge_proto::v1::failover_terms::Kind;
 use liftbridge_proto::v1::{DescribeSourceRequest, FailoverTerms, LinkFact, LinkedStreamStatus, SourceDescription};
 use liftbridge_types::internal_streams::SCHEMAS;
@@ -251,8 +249,7 @@ impl Links {
     /// The metadata knows these even if their positions cannot be read.
     fn local_queues(&self, streams: &BTreeSet<String>) -> Vec<Reader> {
         let mut readers = Vec::new();
-        let queues = self.local().state(|state| Vec::from_iter(state.queues().iter().cloned()));
-        for queue in queues.into_iter().filter(|queue| !is_shared_subscription(queue)) {
+        for queue in self.local().queues_in(streams) {
             for stream in queue.streams.keys().filter(|name| streams.contains(name.as_str())) {
                 readers.push(Reader {
                     label: queue_label(queue.name.as_str()),

@@ -18,11 +18,10 @@ impl Links {
         caller: &Caller,
         streams: &BTreeSet<String>,
     ) -> Result<Vec<QueueReplays>, LinkError> {
-        let mut queues = self.local().state(|state| Vec::from_iter(state.queues().iter().cloned()));
+        let mut queues = self.local().queues_in(streams);
         queues.retain(|queue| {
             let settings = queue.settings();
             !settings.reports
-                && queue.streams.keys().any(|name| streams.contains(name.as_str()))
                 && caller.may(Need::on(Action::DescribeConsumerGroups, queue.name.as_str()))
                 && settings.dead_letter.as_ref().is_some_and(|it| caller.may(Need::on(Action::Subscribe, it.as_str())))
         });

@@ -35,15 +35,13 @@ impl Links {
             }
         }
 
-        for queue in self.local().state(|state| Vec::from_iter(state.queues().iter().cloned())) {
-            if queue.streams.keys().any(|input| linked.contains(input.as_str())) {
-                let reason = format!(
-                    "they are dead letters, reports or retries of the queue `{}`, which runs each job again unless it \
-                     was copied as done",
-                    queue.name
-                );
-                remade.extend(own_streams_of(&queue).into_iter().map(|target| (target, reason.clone())));
-            }
+        for queue in self.local().queues_in(&linked) {
+            let reason = format!(
+                "they are dead letters, reports or retries of the queue `{}`, which runs each job again unless it \
+                 was copied as done",
+                queue.name
+            );
+            remade.extend(own_streams_of(&queue).into_iter().map(|target| (target, reason.clone())));
         }
         Ok(remade)
     }

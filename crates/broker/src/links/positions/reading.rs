@@ -4,6 +4,7 @@
 //! longer has a committed transaction has its position.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
@@ -11,6 +12,7 @@ use liftbridge_commitlog::kafka_offset;
 use liftbridge_groups::cursors::{CursorName, Cursors, KeptCursor};
 use liftbridge_groups::kafka::{Group, Groups, KafkaGroup};
 use liftbridge_groups::{OutputIds, Transaction};
+use liftbridge_metadata_raft::Queue;
 use liftbridge_types::{BrokerId, KAFKA_GROUPS, PartitionId, StreamId, group_of_cursor};
 use tokio::time::timeout;
 
@@ -134,14 +136,20 @@ impl LinkCalls<'_> {
         Outputs::Streams(names)
     }
 
-    /// The positions of the queues in these streams. One that takes reports has offsets only in its stream of reports.
-    /// Its other entries say which streams it has.
-    pub async fn queue_positions(self, streams: &BTreeSet<String>) -> FoundPositions {
+    /// The queues that read one of these streams, and that links copy and move. MQTT's shared subscriptions are not
+    /// among them.
+    pub fn queues_in(self, streams: &BTreeSet<String>) -> Vec<Arc<Queue>> {
         let mut queues = self.broker.queues().all();
         queues.retain(|queue| !is_shared_subscription(queue));
         queues.retain(|queue| queue.streams.keys().any(|name| streams.contains(name.as_str())));
+        queues
+    }
+
+    /// The positions of the queues in these streams. One that takes reports has offsets only in its stream of reports.
+    /// Its other entries say which streams it has.
+    pub async fn queue_positions(self, streams: &BTreeSet<String>) -> FoundPositions {
         let mut found = FoundPositions::default();
-        for result in self.broker.queues().survey_work(queues).await {
+        for result in self.broker.queues().survey_work(self.queues_in(streams)).await {
             let surveyed = match result {
                 Ok(surveyed) => surveyed,
                 Err(error) => {

@@ -189,21 +189,20 @@ impl Connection {
 
     /// The error says why the session waits.
     async fn repeat(&mut self, InFlight { packet_id, source, terms, .. }: InFlight) -> Result<(), String> {
-        let Some(source) = source else {
-            self.output.packets.ack(Ack::Released, packet_id, None);
-            self.state.window.on_repeated();
-            return Ok(());
-        };
-        let write = |this: &mut Self, delivery: &Delivery| {
-            this.write(delivery, &source, &terms, packet_id, Attempt::Repeated).is_ok()
+        let write = |this: &mut Self, delivery: &Delivery, source: &Source| {
+            this.write(delivery, source, &terms, packet_id, Attempt::Repeated).is_ok()
         };
         let is_sent = match &source {
-            Source::Log(place) => {
+            None => {
+                self.output.packets.ack(Ack::Released, packet_id, None);
+                true
+            }
+            Some(source @ Source::Log(place)) => {
                 let logged = self.subscriber.message_at(*place).await?;
                 self.count_missed(logged.is_none().into());
-                logged.is_some_and(|logged| write(self, &logged.delivery))
+                logged.is_some_and(|logged| write(self, &logged.delivery, source))
             }
-            Source::Retained(topic) => {
+            Some(source @ Source::Retained(topic)) => {
                 let mqtt = self.context.broker.mqtt();
                 let page = match Filter::try_from(topic.clone()) {
                     Ok(filter) => {
@@ -212,9 +211,9 @@ impl Connection {
                     Err(_) => RetainedPage::default(),
                 };
                 let delivery = page.messages.into_iter().find_map(|routed| Delivery::new(routed.message, mqtt.now()));
-                delivery.is_some_and(|delivery| write(self, &delivery))
+                delivery.is_some_and(|delivery| write(self, &delivery, source))
             }
-            Source::Shared => false,
+            Some(Source::Shared) => false,
         };
         match is_sent {
             true => self.state.window.on_repeated(),

@@ -1,5 +1,6 @@
 //! Real NATS servers. They need the program `nats-server`, for example from the Debian package of that name.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Stdio;
 
@@ -20,6 +21,14 @@ pub struct NatsServer {
     process: Child,
     /// The address at which it listens, `host:port`.
     pub address: String,
+    launch: Launch,
+}
+
+/// What a server is started with, the first time and after a kill.
+#[derive(Debug)]
+struct Launch {
+    binary: PathBuf,
+    address: SocketAddr,
     arguments: Vec<String>,
 }
 
@@ -38,22 +47,26 @@ impl NatsServer {
         };
         let arguments: Vec<String> = arguments.iter().map(ToString::to_string).collect();
         // While the server is killed, the system could give a port of its own choice to another test.
-        let port = lasting_address().port().to_string();
-        Some(Self::run(binary, &port, arguments).await)
+        Some(Self::run(Launch { binary, address: lasting_address(), arguments }).await)
     }
 
-    async fn run(binary: PathBuf, port: &str, arguments: Vec<String>) -> Self {
+    async fn run(launch: Launch) -> Self {
+        let Launch { binary, address, arguments } = &launch;
         let mut command = Command::new(binary);
-        command.args(["--addr", "127.0.0.1", "--port", port]).args(&arguments);
+        command.args(["--addr", &address.ip().to_string(), "--port", &address.port().to_string()]).args(arguments);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
         let mut process = command.spawn().expect("nats-server can be run");
         let stderr = Output::collect(process.stderr.take().expect("stderr is piped"));
-        const LISTENS: &str = "Listening for client connections on ";
-        let line = within("a NATS server that listens", stderr.line_with(LISTENS)).await;
-        let line = line.unwrap_or_else(|| panic!("nats-server did not start: {}", stderr.so_far()));
-        within("a NATS server that is ready", stderr.line_with("Server is ready")).await;
-        let address = line.split(LISTENS).nth(1).expect("the line has it").trim().to_owned();
-        Self { process, address, arguments }
+        for text in ["Listening for client connections", "Server is ready"] {
+            let line = within("a NATS server that is ready", stderr.line_with(text)).await;
+            assert!(line.is_some(), "nats-server did not start: {}", stderr.so_far());
+        }
+        Self { process, address: address.to_string(), launch }
+    }
+
+    /// The port at which it listens.
+    pub fn port(&self) -> u16 {
+        self.launch.address.port()
     }
 
     /// Makes the server read its configuration again.
@@ -66,22 +79,20 @@ impl NatsServer {
     pub async fn kill(mut self) -> Killed {
         self.process.start_kill().expect("a running process can be killed");
         within("the end of a killed NATS server", self.process.wait()).await.expect("a process can be awaited");
-        let port = self.address.rsplit(':').next().expect("an address has a port").to_owned();
-        Killed { port, arguments: std::mem::take(&mut self.arguments) }
+        Killed { launch: self.launch }
     }
 }
 
 /// A NATS server that was killed.
 #[derive(Debug)]
 pub struct Killed {
-    port: String,
-    arguments: Vec<String>,
+    launch: Launch,
 }
 
 impl Killed {
     /// Starts the server again at the same port.
     pub async fn restart(self) -> NatsServer {
-        NatsServer::run(binary().expect("it was there before"), &self.port, self.arguments).await
+        NatsServer::run(self.launch).await
     }
 }
 

@@ -1,13 +1,13 @@
 //! A cluster of NATS servers with TLS that loses the one server which is configured.
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::Path;
 
 use async_nats::{Client, ConnectOptions};
 use liftbridge_tests::api::{connect, create, values};
+use liftbridge_tests::cluster::lasting_address;
 use liftbridge_tests::nats::NatsServer;
-use liftbridge_tests::server::{Options, Server, next_check, within};
+use liftbridge_tests::server::{Options, Server, TIMEOUT, next_check, within};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use tempfile::TempDir;
 
@@ -53,9 +53,9 @@ impl Authority {
     }
 
     async fn client(&self, place: &ServerNames, server: &NatsServer) -> Client {
-        let port = server.address.rsplit(':').next().unwrap();
         let options = ConnectOptions::new().add_root_certificates(self.path("ca.pem").into()).require_tls(true);
-        let connecting = options.connect(format!("{}:{port}", place.certified));
+        let connecting =
+            options.connection_timeout(2 * TIMEOUT).connect(format!("{}:{}", place.certified, server.port()));
         within("a connection to NATS", connecting).await.expect("the certificate has this name")
     }
 }
@@ -63,19 +63,17 @@ impl Authority {
 /// A server is told of the first NATS server only, which then dies. Messages go on in both directions.
 async fn check(first: ServerNames, second: ServerNames) {
     let authority = Authority::new();
-    // The system gives no port twice in a row, so it is free a moment later too.
-    let route = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let route = format!("nats://{route}");
+    let route = format!("nats://{}", lasting_address());
     let Some(first_server) = authority.start(1, &first, &["--cluster", &route]).await else { return };
     let joining = ["--cluster", "nats://127.0.0.1:-1", "--routes", &route];
     let second_server = authority.start(2, &second, &joining).await.expect("the first one is there");
     let formed = async { while authority.client(&first, &first_server).await.server_info().connect_urls.len() < 2 {} };
     within("a cluster of two NATS servers", formed).await;
 
-    let (data, port) = (TempDir::new().unwrap(), first_server.address.rsplit(':').next().unwrap());
+    let data = TempDir::new().unwrap();
     let options = Options::default()
         .with_argument("--nats-servers")
-        .with_argument(format!("nats://{}:{port}", first.certified))
+        .with_argument(format!("nats://{}:{}", first.certified, first_server.port()))
         .with_config(format!("nats.tls.ca: {}", authority.path("ca.pem")));
     let server = Server::start_with(&data.path().join("data"), &options).await;
     let mut api = connect(&server).await;

@@ -7,6 +7,16 @@ from server import wait_until
 JOBS = "$share/workers/jobs/+"
 
 
+@pytest.fixture
+def standby(server, new_server):
+    """A second cluster, with a link in each direction."""
+    standby = new_server("standby")
+    standby.start()
+    server.admin("links", "add", "standby", "--servers", standby.grpc)
+    standby.admin("links", "add", "plant", "--servers", server.grpc)
+    return standby
+
+
 def test_each_group_gets_each_message_once(server, connect, new_device):
     writer = connect(server).publish("jobs/a", "before the subscription", retain=True)
     slow = new_device(manual_ack=True).connect(server, ReceiveMaximum=1).subscribe(JOBS)
@@ -55,13 +65,9 @@ def test_the_queue_of_an_absent_member_cannot_be_deleted(server, connect):
 
 
 @pytest.mark.parametrize("failover", [["switch"], ["takeover", "--yes"]])
-def test_a_link_neither_copies_the_queue_nor_stops_it_at_a_failover(server, new_server, connect, failover):
+def test_a_link_neither_copies_the_queue_nor_stops_it_at_a_failover(server, standby, connect, failover):
     worker = connect(server).subscribe(JOBS)
     server.admin("queues", "create", "ordinary", "--stream", "mqtt")
-    standby = new_server("standby")
-    standby.start()
-    server.admin("links", "add", "standby", "--servers", standby.grpc)
-    standby.admin("links", "add", "plant", "--servers", server.grpc)
     standby.admin("links", "mirror", "plant", "mqtt")
     copies = wait_until(lambda: standby.shown("queues", "list"), "the copy of the ordinary queue")
     assert [copy["queue"] for copy in copies] == ["ordinary"]
@@ -75,6 +81,25 @@ def test_a_link_neither_copies_the_queue_nor_stops_it_at_a_failover(server, new_
     assert b"$share" not in report + standby.admin("links", "status")
     connect(standby).publish("jobs/a", "after")
     assert worker.payloads(1) == standby_worker.payloads(1) == ["after"]
+
+
+def test_a_pattern_does_not_publish_stray_dead_letters(server, standby, connect):
+    # The session keeps the queue from being deleted after the restart.
+    connect(server, "worker", keep=HOUR).subscribe(JOBS)
+    server.admin("queues", "alter", JOBS, "--dead-letter", "mqtt-dead")
+    standby.admin("links", "mirror", "plant", "mqtt*")
+    wait_until(lambda: standby.admin("links", "status").count(b"copying") == 2, "both mirrors")
+
+    server.kill()
+    standby.admin("links", "takeover", "mqtt*", "--yes")
+    standby.kill()
+    server.start()
+    server.admin("publish", "mqtt-dead", "letter")
+    standby.start()
+    wait_until(lambda: server.admin("links", "status").count(b"copying") == 2, "the rejoin")
+
+    assert "mqtt-dead  1 strays are left" in server.try_admin("links", "strays", "mqtt*", "--publish").stdout
+    assert standby.values("mqtt-dead") == []
 
 
 def test_a_group_follows_a_new_stream(server, connect):

@@ -249,7 +249,7 @@ impl Links {
     /// The metadata knows these even if their positions cannot be read.
     fn local_queues(&self, streams: &BTreeSet<String>) -> Vec<Reader> {
         let mut readers = Vec::new();
-        for queue in self.local().queues_in(streams) {
+        for queue in self.local().copied_queues(streams) {
             for stream in queue.streams.keys().filter(|name| streams.contains(name.as_str())) {
                 readers.push(Reader {
                     label: queue_label(queue.name.as_str()),

@@ -18,7 +18,7 @@ impl Links {
         caller: &Caller,
         streams: &BTreeSet<String>,
     ) -> Result<Vec<QueueReplays>, LinkError> {
-        let mut queues = self.local().queues_in(streams);
+        let mut queues = self.local().copied_queues(streams);
         queues.retain(|queue| {
             let settings = queue.settings();
             !settings.reports

@@ -35,13 +35,15 @@ impl Links {
             }
         }
 
-        for queue in self.local().queues_in(&linked) {
+        // Links do not copy shared subscriptions, but their members in the other cluster may make the same letters.
+        let queues = self.broker.queues().all();
+        for queue in queues.iter().filter(|queue| queue.streams.keys().any(|input| linked.contains(input.as_str()))) {
             let reason = format!(
                 "they are dead letters, reports or retries of the queue `{}`, which runs each job again unless it \
                  was copied as done",
                 queue.name
             );
-            remade.extend(own_streams_of(&queue).into_iter().map(|target| (target, reason.clone())));
+            remade.extend(own_streams_of(queue).into_iter().map(|target| (target, reason.clone())));
         }
         Ok(remade)
     }

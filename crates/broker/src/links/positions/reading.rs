@@ -138,7 +138,7 @@ impl LinkCalls<'_> {
 
     /// The queues that read one of these streams, and that links copy and move. MQTT's shared subscriptions are not
     /// among them.
-    pub fn queues_in(self, streams: &BTreeSet<String>) -> Vec<Arc<Queue>> {
+    pub fn copied_queues(self, streams: &BTreeSet<String>) -> Vec<Arc<Queue>> {
         let mut queues = self.broker.queues().all();
         queues.retain(|queue| !is_shared_subscription(queue));
         queues.retain(|queue| queue.streams.keys().any(|name| streams.contains(name.as_str())));
@@ -149,7 +149,7 @@ impl LinkCalls<'_> {
     /// Its other entries say which streams it has.
     pub async fn queue_positions(self, streams: &BTreeSet<String>) -> FoundPositions {
         let mut found = FoundPositions::default();
-        for result in self.broker.queues().survey_work(self.queues_in(streams)).await {
+        for result in self.broker.queues().survey_work(self.copied_queues(streams)).await {
             let surveyed = match result {
                 Ok(surveyed) => surveyed,
                 Err(error) => {

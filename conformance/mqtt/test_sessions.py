@@ -82,9 +82,12 @@ def test_a_retained_message_is_repeated_even_if_no_filter_can_have_so_many_level
     assert connect_bare(server, "reader").receive().payload == b"deep"
 
 
-def test_the_saves_of_a_large_session_count_for_its_quota(server, connect_bare):
-    meter = connect_bare(server, "meter")
-    meter.subscribe({f"{number}/{'x' * 1000}": 1 for number in range(200)})
+@pytest.mark.parametrize(("filter_count", "will_bytes"), [(200, 0), (1, 60_000)])
+def test_the_saves_of_a_large_session_count_for_its_quota(server, open_bare, filter_count, will_bytes):
+    meter = open_bare(server, V5)
+    will = Message("state/meter", b"x" * will_bytes, 1)
+    meter.connect(meter.encode.connect("meter", will=will, properties=[("session_expiry", HOUR)]))
+    meter.subscribe({f"{number}/{'x' * 1000}": 1 for number in range(filter_count)})
     server.admin("quotas", "set", "client", "meter", "--produce", "100")
     meter.send(meter.encode.publish(Message("sensors/small", b"", 2), 1))
     meter.expect(Kind.PUBREC, 1)

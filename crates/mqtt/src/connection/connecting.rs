@@ -33,6 +33,7 @@ struct Welcomed {
     admitted: Authorized<()>,
     key: SessionKey,
     session: OpenedSession,
+    will_bytes: usize,
 }
 
 impl Connection {
@@ -76,7 +77,7 @@ impl Connection {
     async fn resume(
         context: &Arc<Context>,
         gate_session: &GateSession,
-        Welcomed { connect, caller, admitted, key, session }: Welcomed,
+        Welcomed { connect, caller, admitted, key, session, will_bytes }: Welcomed,
         mut input: Input,
         mut output: Output,
     ) -> Option<Box<Self>> {
@@ -100,7 +101,7 @@ impl Connection {
             silence_max: (!keep_alive.is_zero()).then(|| keep_alive * 3 / 2),
             will: WillChoice::Publish,
             session: session.held,
-            saves: Saves::new(),
+            saves: Saves::new(will_bytes),
             permits: BTreeMap::new(),
             caller,
             admitted,
@@ -177,6 +178,7 @@ async fn open_session(
     let admitted = caller.admit_mqtt_session()?;
     let identity = caller.identity();
     let key = SessionKey { user: (!identity.is_anonymous()).then(|| identity.name.to_string()), client_id };
+    let will_bytes = connect.will.as_ref().map_or(0, TopicMessage::memory_bytes);
     let will = match connect.will.take() {
         Some(message) => Some(Box::new(checked_will(context, &caller, &key, message).await?)),
         None => None,
@@ -190,7 +192,7 @@ async fn open_session(
         ..OpenSession::default()
     };
     let session = context.broker.mqtt().open_session(&admitted, &context.streams, request).await?;
-    Ok(Welcomed { connect, caller, admitted, key, session })
+    Ok(Welcomed { connect, caller, admitted, key, session, will_bytes })
 }
 
 /// A will is checked now, because its client cannot hear of a refusal later.

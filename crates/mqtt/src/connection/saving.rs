@@ -15,20 +15,22 @@ const DELAY: Duration = Duration::from_secs(1);
 const DELAY_FOR_OPERATORS: Duration = Duration::from_secs(10);
 /// How often a session without messages saves the positions that the tails have reached.
 const IDLE_INTERVAL: Duration = Duration::from_mins(1);
-/// Each save writes all filters. Beyond this size they count for the quota, or a tiny packet could cost a mebibyte.
-const FREE_FILTER_BYTES: usize = 16 * 1024;
+/// Each save writes all filters and the will. Beyond this size they count for the quota, or a tiny packet could cost a
+/// mebibyte.
+const FREE_SAVE_BYTES: usize = 16 * 1024;
 
 pub(super) struct Saves {
     /// Whether the packets that are not released depend on a change that is not saved.
     pub(super) holds_output: bool,
     has_changed: bool,
+    will_bytes: usize,
     due_at: Instant,
     running: Option<AbortOnDropHandle<Result<(), MqttError>>>,
 }
 
 impl Saves {
-    pub(super) fn new() -> Self {
-        Self { holds_output: false, has_changed: false, due_at: Instant::now() + DELAY, running: None }
+    pub(super) fn new(will_bytes: usize) -> Self {
+        Self { holds_output: false, has_changed: false, will_bytes, due_at: Instant::now() + DELAY, running: None }
     }
 
     /// Waits for the time of the next save in the background. Cancel safe.
@@ -75,7 +77,7 @@ impl Connection {
     /// Saves the session now.
     pub(super) async fn save(&mut self) -> Result<(), MqttError> {
         let state = self.state_to_save();
-        if let Some(bytes) = state.filter_bytes().checked_sub(FREE_FILTER_BYTES) {
+        if let Some(bytes) = (state.filter_bytes() + self.saves.will_bytes).checked_sub(FREE_SAVE_BYTES) {
             self.publishes.spend_quota(bytes);
         }
         Box::pin(self.session.save(state)).await?;

@@ -4,7 +4,7 @@ import time
 
 import pytest
 from devices import HOUR, SHUTTING_DOWN, VERSIONS, numbered
-from packets import V5, Kind, Message
+from packets import NO_LOCAL, V5, Kind, Message
 from server import wait_until
 
 
@@ -104,6 +104,18 @@ def test_a_backlog_survives_a_repeated_subscribe_with_qos_0(server, connect, con
     reader = connect_bare(server, "reader", receive_maximum=1)
     assert reader.subscribe({"sensors/#": 0}) == [0]
     assert [it.payload.decode() for it in reader.receive_until(Message("sensors/oslo", b"last"))] == numbered(5)
+
+
+def test_a_filter_with_no_local_does_not_keep_the_will_of_its_client(server, connect, open_bare, connect_bare):
+    watcher = connect(server).subscribe("state/#")
+    meter = open_bare(server, V5)
+    will = Message("state/meter", b"offline", 1)
+    meter.connect(meter.encode.connect("meter", will=will, properties=[("session_expiry", HOUR)]))
+    meter.subscribe({"state/#": 1 | NO_LOCAL, "state/+": 0})
+    meter.vanish()
+    assert watcher.payloads(1) == ["offline"]
+    watcher.publish("state/pump", "of another client")
+    assert connect_bare(server, "meter").receive().payload == b"of another client"
 
 
 def test_list_and_kick(server, connect, new_device):

@@ -271,10 +271,11 @@ impl Connection {
     }
 
     fn send_logged(&mut self, LoggedMessage { delivery, place, publisher, .. }: &LoggedMessage) {
-        let terms = self.state.terms_for(&delivery.message, *place, publisher.as_ref() == Some(&self.key));
+        let is_own = publisher.as_ref() == Some(&self.key);
+        let terms = self.state.terms_for(&delivery.message, *place, is_own);
         let was_away = self.deliveries.connected_at.get(&place.partition).is_some_and(|end| place.offset < *end);
         if let Some(terms) =
-            terms.filter(|terms| !was_away || terms.qos != Qos::AtMostOnce || self.was_kept(&delivery.message))
+            terms.filter(|terms| !was_away || terms.qos != Qos::AtMostOnce || self.was_kept(&delivery.message, is_own))
         {
             // A skipped message is counted already.
             let _ = self.send(delivery, terms, Source::Log(*place));

@@ -29,8 +29,8 @@ pub(super) struct FilterPermit {
     _memory: Claim,
     /// Only for a shared subscription.
     member: Option<DropGuard>,
-    /// Its QoS while the client was away. The client may lower it before the backlog has come.
-    qos_while_away: Qos,
+    /// Its options while the client was away, unless it is new. The client may change them before the backlog has come.
+    options_while_away: Option<SubscriptionOptions>,
 }
 
 /// An entry of a SUBSCRIBE that has passed its checks.
@@ -47,15 +47,17 @@ impl Connection {
         for index in 0..self.state.subscriptions.len() {
             let subscription = &self.state.subscriptions[index];
             let filter = subscription.filter.clone();
-            self.take_permit(&filter, subscription.options.qos)?;
+            self.take_permit(&filter, Some(subscription.options))?;
             self.start_member(&filter);
         }
         Ok(())
     }
 
-    /// Whether the session has kept this message for its absent client.
-    pub(super) fn was_kept(&self, message: &TopicMessage) -> bool {
-        let mut keeping = self.permits.iter().filter(|(_, permit)| permit.qos_while_away != Qos::AtMostOnce);
+    /// Whether the session has kept this message for its absent client. `is_own` says whether the client published the
+    /// message.
+    pub(super) fn was_kept(&self, message: &TopicMessage, is_own: bool) -> bool {
+        let keeps = |options: SubscriptionOptions| options.qos != Qos::AtMostOnce && !(is_own && options.no_local);
+        let mut keeping = self.permits.iter().filter(|(_, permit)| permit.options_while_away.is_some_and(keeps));
         message.qos != Qos::AtMostOnce
             && keeping.any(|(filter, _)| !filter.is_shared() && filter.matches(&message.topic))
     }
@@ -121,13 +123,13 @@ impl Connection {
         }
         let is_new = !self.permits.contains_key(&filter);
         if is_new {
-            self.take_permit(&filter, Qos::AtMostOnce)?;
+            self.take_permit(&filter, None)?;
         }
         let wants_retained = send_retained == SendRetained::Always || send_retained == SendRetained::IfNew && is_new;
         Ok(Granted { gets_retained: wants_retained && !filter.is_shared(), filter, options, is_new })
     }
 
-    fn take_permit(&mut self, filter: &Filter, qos_while_away: Qos) -> Result<(), Refusal> {
+    fn take_permit(&mut self, filter: &Filter, options_while_away: Option<SubscriptionOptions>) -> Result<(), Refusal> {
         let shared_count = || self.permits.keys().filter(|filter| filter.is_shared()).count();
         if self.permits.len() >= FILTERS_MAX || filter.is_shared() && shared_count() >= SHARED_FILTERS_MAX {
             let text = format!("a session has at most {FILTERS_MAX} filters, and {SHARED_FILTERS_MAX} shared ones");
@@ -144,7 +146,7 @@ impl Connection {
             _of_server: places.try_take(owner, 1).ok_or_else(|| Reason::Quota.because(places.refuse(owner)))?,
             _memory: memory,
             member: None,
-            qos_while_away,
+            options_while_away,
         };
         self.permits.insert(filter.clone(), permit);
         Ok(())

@@ -48,10 +48,10 @@ def test_returning_sessions_do_not_each_read_the_log(server, connect, full, reco
     while_running = records_read_for("running")
     server.crash_and_start()
     after_restart = records_read_for("restarted")
-    with_index_max = others // 2
-    assert 0 < while_running < with_index_max
+    indexed_reads_max = others // 2
+    assert 0 < while_running < indexed_reads_max
     # The index is only in memory. After a restart, it takes one read of the log to build it again.
-    assert after_restart < others + with_index_max
+    assert after_restart < others + indexed_reads_max
 
 
 def test_a_backlog_comes_from_the_archive(new_server, connect, tmp_path, full):

@@ -144,6 +144,6 @@ def test_kills_lose_nothing_and_repeat_no_qos_2(cluster, connect, cleanup, full,
 
 def check_copies(numbers, writer, qos, place):
     # With `--full`, this process needs minutes to receive its backlog. So the deadline is for each next message.
-    while writer.sent - 1 not in (so_far := numbers.copy()):
-        wait_until(lambda: numbers != so_far, f"the next message of {writer.name} at {place}")
+    while writer.sent - 1 not in (so_far := set(numbers)):
+        wait_until(lambda: set(numbers) != so_far, f"the next message of {writer.name} at {place}")
     assert (numbers if qos == 2 else sorted(set(numbers))) == list(range(writer.sent)), f"{writer.name} at {place}"

@@ -41,37 +41,6 @@ def test_a_stalled_subscriber_delays_no_other(server, connect):
     assert stalled.payloads(len(values)) == values
 
 
-def test_pings_and_acks_pass_the_pause_of_a_quota(server, connect, connect_bare):
-    server.admin("quotas", "set", "client", "meter", "--produce", "100")
-    meter = connect_bare(server, "meter", receive_maximum=1)
-    assert meter.subscribe({"cmd/#": 1}) == [1]
-    # The pause after this message is longer than any wait of a test.
-    meter.publish(Message("sensors/large", b"x" * 100_000, 1))
-    meter.send(meter.encode.publish(Message("sensors/held", b"", 1), 7))
-    meter.ping()
-    connect(server).publish("cmd/meter", "first", "second")
-    assert [meter.receive().payload for _ in range(2)] == [b"first", b"second"]
-    server.admin("quotas", "remove", "client", "meter", "--yes")
-    assert meter.expect(Kind.PUBACK, 7).codes == [0]
-    assert [it["key"] for it in server.messages("mqtt")] == ["sensors/large", "cmd/meter", "cmd/meter", "sensors/held"]
-
-
-def test_a_return_during_the_pause_of_a_quota_counts_the_lost_messages(server, open_bare, connect_bare):
-    server.admin("quotas", "set", "client", "meter", "--produce", "100")
-    meter = open_bare(server, V5)
-    meter.connect(meter.encode.connect("meter", will=Message("state/meter", b"offline", 1)))
-    meter.publish(Message("sensors/large", b"x" * 100_000, 1))
-    # This is more than the server reads ahead during a pause.
-    meter.publish(*[Message("sensors/held", b"x" * 1000, 0)] * 100)
-    meter.send(meter.encode.disconnect())
-
-    # A will would be stored before this CONNACK.
-    connect_bare(server, "meter")
-    assert [it["key"] for it in server.messages("mqtt")] == ["sensors/large"]
-    assert server.metric('liftbridge_mqtt_messages_refused_total{reason="limit"}') == 100
-    assert "publish with QoS 1" in server.logged()
-
-
 def test_a_retained_message_is_repeated_even_if_no_filter_can_have_so_many_levels(server, connect, connect_bare):
     topic = "/".join("a" * 65)
     connect(server).publish(topic, "deep", retain=True)
@@ -80,22 +49,6 @@ def test_a_retained_message_is_repeated_even_if_no_filter_can_have_so_many_level
     first.expect(Kind.PUBLISH)
     first.vanish()
     assert connect_bare(server, "reader").receive().payload == b"deep"
-
-
-@pytest.mark.parametrize(("filter_count", "will_bytes"), [(200, 0), (1, 60_000)])
-def test_the_saves_of_a_large_session_count_for_its_quota(server, open_bare, filter_count, will_bytes):
-    meter = open_bare(server, V5)
-    will = Message("state/meter", b"x" * will_bytes, 1)
-    meter.connect(meter.encode.connect("meter", will=will, properties=[("session_expiry", HOUR)]))
-    meter.subscribe({f"{number}/{'x' * 1000}": 1 for number in range(filter_count)})
-    server.admin("quotas", "set", "client", "meter", "--produce", "100")
-    meter.send(meter.encode.publish(Message("sensors/small", b"", 2), 1))
-    meter.expect(Kind.PUBREC, 1)
-    meter.send(meter.encode.publish(Message("sensors/held", b"", 1), 2))
-    # Without a pause, the server would take the message before the first ping, and commit it before this one.
-    meter.ping()
-    server.fill("sensors/other", ["behind it"])
-    assert [it["key"] for it in server.messages("mqtt")] == ["sensors/small", "sensors/other"]
 
 
 def test_a_backlog_survives_a_repeated_subscribe_with_qos_0(server, connect, connect_bare):

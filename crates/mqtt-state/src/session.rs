@@ -170,7 +170,7 @@ impl SessionState {
     }
 
     /// The memory of its subscriptions. The client chooses that, so it may be refused.
-    pub fn filter_bytes(&self) -> usize {
+    pub(crate) fn filter_bytes(&self) -> usize {
         self.subscriptions.iter().map(|it| size_of::<Subscription>() + it.filter.as_str().len()).sum()
     }
 

@@ -301,7 +301,7 @@ impl Connection {
             _ = self.until_published() => {}
             () = evicted => {}
         }
-        if self.saves.holds_output {
+        if self.saves.holds_output_for.is_some() {
             self.output.drop_unreleased();
         }
         if let End::ByServer(refusal) = &end {

@@ -19,6 +19,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::Instant;
 
 use super::Connection;
+use super::saving::SaveCause;
 use crate::delivery::{Delivery, LoggedMessage, Surprise, sleep_until};
 use crate::metrics::Skipped;
 use crate::packet::{Ack, Attempt, FIRST_FAILURE_CODE, Outgoing};
@@ -77,6 +78,10 @@ impl Deliveries {
             locked: VecDeque::new(),
             locked_in_flight: BTreeMap::new(),
         }
+    }
+
+    pub(super) fn spend_quota(&mut self, bytes: usize) {
+        self.delay = self.meter.spend(bytes as u64).or(self.delay.take());
     }
 
     pub(super) fn on_filters_changed(&mut self) {
@@ -167,7 +172,7 @@ impl Connection {
         }
         // Acks pass the pause of a quota, so repeating one must not cost a save.
         if self.state.window.awaits_receipt(id) {
-            self.save_before_output();
+            self.save_before_output(SaveCause::Delivery);
         }
         let is_known = self.state.window.on_received(id);
         let refusal = (!is_known).then(|| Reason::UnknownPacketId.because("no such message is in flight"));
@@ -290,7 +295,7 @@ impl Connection {
         let id = self.state.window.free_id();
         self.write(delivery, &source, &terms, id, Attempt::First)?;
         if terms.qos == Qos::ExactlyOnce {
-            self.save_before_output();
+            self.save_before_output(SaveCause::Delivery);
         }
         self.state.window.push(id, source, terms);
         Ok(Some(id))
@@ -316,7 +321,7 @@ impl Connection {
             Skipped::TooLarge
         } else {
             self.context.metrics.delivered.increment(1);
-            self.deliveries.delay = self.deliveries.meter.spend((message.topic.len() + message.payload.len()) as u64);
+            self.deliveries.spend_quota(message.topic.len() + message.payload.len());
             return Ok(());
         };
         self.context.metrics.on_skipped(skipped);

@@ -8,6 +8,7 @@ use tokio::time::timeout_at;
 
 use super::Connection;
 use super::pending::{ALIAS_MAX, Pending, RECEIVE_MAX, Stored, not_committed};
+use super::saving::SaveCause;
 use crate::config::IfRefused;
 use crate::packet::{Ack, Version};
 use crate::refusal::{Reason, Refusal};
@@ -45,7 +46,7 @@ impl Connection {
     pub(super) fn on_pubrel(&mut self, id: PacketId) {
         let is_known = self.state.receipts.release(id);
         if is_known {
-            self.save_before_output();
+            self.save_before_output(SaveCause::Request);
         }
         let refusal = (!is_known).then(|| Reason::UnknownPacketId.because("the message is released already"));
         self.output.packets.ack(Ack::Completed, id, refusal.as_ref());
@@ -73,7 +74,7 @@ impl Connection {
                         Ok(_) => self.state.receipts.on_stored(id),
                         Err(_) => _ = self.state.receipts.release(id),
                     }
-                    self.save_before_output();
+                    self.save_before_output(SaveCause::Request);
                 }
             }
             self.publishes.remove_first();
@@ -152,7 +153,7 @@ impl Connection {
         };
         let arrival = receipts.on_publish(id, message, append);
         if is_persistent && arrival != Arrival::Duplicate {
-            self.save().await?;
+            self.save(SaveCause::Request).await?;
         }
         Ok(arrival)
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use liftbridge_mqtt_state::{MqttError, Receipts, SessionState, Window};
+use liftbridge_mqtt_state::{MqttError, Receipts, SessionState, Window, encode};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -15,14 +15,24 @@ const DELAY: Duration = Duration::from_secs(1);
 const DELAY_FOR_OPERATORS: Duration = Duration::from_secs(10);
 /// How often a session without messages saves the positions that the tails have reached.
 const IDLE_INTERVAL: Duration = Duration::from_mins(1);
-/// Each save writes all filters and the will. Beyond this size they count for the quota, or a tiny packet could cost a
-/// mebibyte.
+/// Each save writes the whole session, so a tiny packet could cost a mebibyte. If a packet waits for a save, the bytes
+/// beyond this size count for a quota.
 const FREE_SAVE_BYTES: usize = 16 * 1024;
 
+/// Why a packet waits for a save. The save counts for the quota that slows down its cause.
+#[derive(Clone, Copy)]
+pub(super) enum SaveCause {
+    /// The client publishes, or changes its filters.
+    Request,
+    /// The client gets a message with QoS 2.
+    Delivery,
+}
+
 pub(super) struct Saves {
-    /// Whether the packets that are not released depend on a change that is not saved.
-    pub(super) holds_output: bool,
+    /// Set while the packets that are not released depend on a change that is not saved.
+    pub(super) holds_output_for: Option<SaveCause>,
     has_changed: bool,
+    /// The stored size of the will.
     will_bytes: usize,
     due_at: Instant,
     running: Option<AbortOnDropHandle<Result<(), MqttError>>>,
@@ -30,7 +40,7 @@ pub(super) struct Saves {
 
 impl Saves {
     pub(super) fn new(will_bytes: usize) -> Self {
-        Self { holds_output: false, has_changed: false, will_bytes, due_at: Instant::now() + DELAY, running: None }
+        Self { holds_output_for: None, has_changed: false, will_bytes, due_at: Instant::now() + DELAY, running: None }
     }
 
     /// Waits for the time of the next save in the background. Cancel safe.
@@ -61,27 +71,32 @@ impl Connection {
     }
 
     /// Holds back the packets of this round until the session is saved. They all share one write.
-    pub(super) fn save_before_output(&mut self) {
-        self.saves.holds_output |= self.expiry_seconds > 0;
+    pub(super) fn save_before_output(&mut self, cause: SaveCause) {
+        if self.expiry_seconds > 0 {
+            self.saves.holds_output_for.get_or_insert(cause);
+        }
         self.save_soon();
     }
 
     pub(super) async fn release_output(&mut self) -> Result<(), Refusal> {
-        if self.saves.holds_output {
-            self.save().await?;
+        if let Some(cause) = self.saves.holds_output_for {
+            self.save(cause).await?;
         }
         self.output.release();
         Ok(())
     }
 
     /// Saves the session now.
-    pub(super) async fn save(&mut self) -> Result<(), MqttError> {
+    pub(super) async fn save(&mut self, cause: SaveCause) -> Result<(), MqttError> {
         let state = self.state_to_save();
-        if let Some(bytes) = (state.filter_bytes() + self.saves.will_bytes).checked_sub(FREE_SAVE_BYTES) {
-            self.publishes.spend_quota(bytes);
+        if let Some(bytes) = (encode(&state).len() + self.saves.will_bytes).checked_sub(FREE_SAVE_BYTES) {
+            match cause {
+                SaveCause::Request => self.publishes.spend_quota(bytes),
+                SaveCause::Delivery => self.deliveries.spend_quota(bytes),
+            }
         }
         Box::pin(self.session.save(state)).await?;
-        self.saves.holds_output = false;
+        self.saves.holds_output_for = None;
         self.saves.has_changed = false;
         self.output.release();
         Ok(())

@@ -11,6 +11,7 @@ use liftbridge_pool::Claim;
 use tokio_util::sync::DropGuard;
 
 use super::Connection;
+use super::saving::SaveCause;
 use crate::packet::{SendRetained, WantedFilter};
 use crate::refusal::{Reason, Refusal};
 use crate::share::{Member, may_take};
@@ -164,7 +165,7 @@ impl Connection {
         self.deliveries.on_filters_changed();
         self.save_soon();
         if self.expiry_seconds > 0 || !shared.is_empty() {
-            self.save().await?;
+            self.save(SaveCause::Request).await?;
         }
         for Granted { filter, is_new, .. } in granted.into_iter().filter(|granted| granted.filter.is_shared()) {
             // A known filter has no queue if its last connection has ended right after the save.
@@ -210,6 +211,6 @@ impl Connection {
         self.state.subscriptions.retain(|subscription| self.permits.contains_key(&subscription.filter));
         self.subscriber.remove(filters);
         self.deliveries.on_filters_changed();
-        self.save_before_output();
+        self.save_before_output(SaveCause::Request);
     }
 }

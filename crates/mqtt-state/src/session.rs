@@ -56,6 +56,11 @@ pub struct SubscriptionOptions {
 }
 
 impl SubscriptionOptions {
+    /// Whether No Local leaves out a message. `is_own` says whether the subscriber's session has published it.
+    pub fn leaves_out(self, is_own: bool) -> bool {
+        self.no_local && is_own
+    }
+
     /// How this subscription alone gets a message.
     pub fn terms_for(self, message: &TopicMessage) -> DeliveryTerms {
         DeliveryTerms {
@@ -108,7 +113,7 @@ impl SessionState {
     /// published it.
     pub fn terms_for(&self, message: &TopicMessage, place: LogPlace, is_own: bool) -> Option<DeliveryTerms> {
         let matching = self.subscriptions.iter().filter(|Subscription { filter, options, starts, .. }| {
-            let is_left_out = filter.is_shared() || is_own && options.no_local;
+            let is_left_out = filter.is_shared() || options.leaves_out(is_own);
             let has_begun = || starts.get(&place.partition).is_none_or(|start| *start <= place.offset);
             !is_left_out && filter.matches(&message.topic) && has_begun()
         });

@@ -251,7 +251,7 @@ impl Connection {
         after.clone_from(&routed.message.topic);
         let source = Source::Retained(after.clone());
         let terms = DeliveryTerms { retain: true, ..subscription.options.terms_for(&routed.message) };
-        let is_left_out = subscription.options.no_local && routed.publisher == self.key;
+        let is_left_out = subscription.options.leaves_out(routed.publisher == self.key);
         if let Some(delivery) = Delivery::new(routed.message, page.read_at).filter(|_| !is_left_out) {
             // A skipped message is counted already.
             let _ = self.send(&delivery, terms, source);

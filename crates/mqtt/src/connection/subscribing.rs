@@ -30,7 +30,8 @@ pub(super) struct FilterPermit {
     _memory: Claim,
     /// Only for a shared subscription.
     member: Option<DropGuard>,
-    /// Its options while the client was away, unless it is new. The client may change them before the backlog has come.
+    /// Its options while the client was away. The client may change them before the backlog has come. `None` for a
+    /// filter that this connection has added.
     options_while_away: Option<SubscriptionOptions>,
 }
 
@@ -57,7 +58,7 @@ impl Connection {
     /// Whether the session has kept this message for its absent client. `is_own` says whether the client published the
     /// message.
     pub(super) fn was_kept(&self, message: &TopicMessage, is_own: bool) -> bool {
-        let keeps = |options: SubscriptionOptions| options.qos != Qos::AtMostOnce && !(is_own && options.no_local);
+        let keeps = |options: SubscriptionOptions| options.qos != Qos::AtMostOnce && !options.leaves_out(is_own);
         let mut keeping = self.permits.iter().filter(|(_, permit)| permit.options_while_away.is_some_and(keeps));
         message.qos != Qos::AtMostOnce
             && keeping.any(|(filter, _)| !filter.is_shared() && filter.matches(&message.topic))

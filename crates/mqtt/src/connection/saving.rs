@@ -70,7 +70,8 @@ impl Connection {
         self.saves.note_change(if self.expiry_seconds > 0 { DELAY } else { DELAY_FOR_OPERATORS });
     }
 
-    /// Holds back the packets of this round until the session is saved. They all share one write.
+    /// Holds back the packets of this round until the session is saved. They all share one write, which counts for the
+    /// first cause.
     pub(super) fn save_before_output(&mut self, cause: SaveCause) {
         if self.expiry_seconds > 0 {
             self.saves.holds_output_for.get_or_insert(cause);

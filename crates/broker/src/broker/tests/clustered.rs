@@ -41,23 +41,28 @@ struct Cluster {
 
 impl Cluster {
     async fn of(count: usize) -> Self {
+        Self::with_session_timeouts(&vec![ClusterConfig::default().session_timeout; count]).await
+    }
+
+    /// One broker for each timeout.
+    async fn with_session_timeouts(timeouts: &[Duration]) -> Self {
         let mut cluster = Self { network: Arc::default(), volumes: Vec::new(), brokers: Vec::new() };
-        for at in 0..count {
+        for (at, timeout) in timeouts.iter().enumerate() {
             cluster.volumes.push(FaultyVolume::new(at as u64));
-            let broker = cluster.try_start(at, &cluster.volumes[at]).await.unwrap();
-            cluster.brokers.push(broker);
+            let mut config = cluster.config(at, &cluster.volumes[at], addresses_to_join(at), false);
+            config.cluster.session_timeout = *timeout;
+            cluster.brokers.push(Broker::start(config).await.unwrap());
         }
         cluster
             .until("all servers serve", |broker| {
-                broker.admin().describe_brokers(&Authorized::internal(())).len() == count
+                broker.admin().describe_brokers(&Authorized::internal(())).len() == timeouts.len()
             })
             .await;
         cluster
     }
 
     async fn try_start(&self, at: usize, volume: &FaultyVolume) -> Result<Broker, StartError> {
-        let join = if at == 0 { Vec::new() } else { vec!["n1".to_owned()] };
-        self.try_start_with(at, volume, join, false).await
+        self.try_start_with(at, volume, addresses_to_join(at), false).await
     }
 
     async fn try_start_with(
@@ -113,6 +118,10 @@ impl Cluster {
 
 fn id(at: usize) -> BrokerId {
     BrokerId::new(&format!("n{}", at + 1)).unwrap()
+}
+
+fn addresses_to_join(at: usize) -> Vec<String> {
+    if at == 0 { Vec::new() } else { vec!["n1".to_owned()] }
 }
 
 fn leader(seen_by: &Broker, name: &str) -> Option<BrokerId> {
@@ -288,15 +297,8 @@ async fn a_broker_that_is_cut_off_is_led_without_and_comes_back_in_sync() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_other_broker_leads_while_a_cut_off_leader_still_trusts_its_longer_session() {
     const LONG: Duration = Duration::from_secs(5);
-    let mut cluster = Cluster { network: Arc::default(), volumes: Vec::new(), brokers: Vec::new() };
-    for at in 0..3 {
-        let join = if at == 0 { Vec::new() } else { vec!["n1".to_owned()] };
-        let mut config = cluster.config(at, &FaultyVolume::new(at as u64), join, false);
-        if at == 1 {
-            config.cluster.session_timeout = LONG;
-        }
-        cluster.brokers.push(Broker::start(config).await.unwrap());
-    }
+    let usual = ClusterConfig::default().session_timeout;
+    let cluster = Cluster::with_session_timeouts(&[usual, LONG, usual]).await;
     let patient = cluster.brokers[1].clone();
     let names = ["s0", "s1", "s2"];
     for name in names {

@@ -380,9 +380,9 @@ impl Follower {
     /// An append does not continue this log. Either it is a duplicate, or an earlier append was lost.
     fn on_append_elsewhere(&mut self, previous: LogTail, high_watermark: Offset, effects: &mut Vec<FollowerEffect>) {
         if self.agreed && previous.end < self.log_end() {
-            self.tell_progress(effects);
             // The log already has these batches, but the high watermark may be new.
             self.leader_high_watermark = self.leader_high_watermark.max(high_watermark);
+            self.tell_progress(effects);
             return self.advance(self.leader_high_watermark.min(self.durable_end), effects);
         }
         self.maybe_tell_position(effects);
@@ -425,7 +425,12 @@ impl Follower {
     }
 
     fn tell_progress(&self, effects: &mut Vec<FollowerEffect>) {
-        self.send(Body::Progress { incarnation: self.me.incarnation, durable_end: self.durable_end }, effects);
+        let progress = Body::Progress {
+            incarnation: self.me.incarnation,
+            durable_end: self.durable_end,
+            known_high_watermark: Some(self.leader_high_watermark),
+        };
+        self.send(progress, effects);
     }
 
     fn send(&self, body: Body, effects: &mut Vec<FollowerEffect>) {

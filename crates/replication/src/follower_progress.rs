@@ -331,6 +331,15 @@ impl FollowerProgress {
         }
     }
 
+    /// The follower knows this high watermark. A late answer to an earlier message also confirms a high watermark that
+    /// was sent alone, even if that was lost. So the leader sends it again if no further answer is due.
+    pub(crate) fn confirm_high_watermark(&mut self, known: Offset, now: Duration) {
+        if let Some(told) = self.told.filter(|told| known < *told && self.in_flight.is_empty()) {
+            self.told = Some(known);
+            self.plan_notice(told, now);
+        }
+    }
+
     /// The leader's log, which ended at `log_end`, has grown.
     pub(crate) fn on_appended(&mut self, log_end: Offset, now: Duration) {
         if self.is_abreast(log_end) {

@@ -83,6 +83,8 @@ pub enum Body {
         incarnation: BrokerIncarnation,
         /// The end of the records on stable storage.
         durable_end: Offset,
+        /// The highest high watermark that the follower has heard of. `None` from older servers.
+        known_high_watermark: Option<Offset>,
     },
     /// Leader or follower: the receiver's leadership is over. The message carries the newer epoch.
     Fenced,

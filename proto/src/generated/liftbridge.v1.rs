@@ -11397,6 +11397,9 @@ pub struct ReplicationProgress {
     pub incarnation: u64,
     #[prost(uint64, tag = "2")]
     pub durable_end: u64,
+    /// The highest high watermark that it has heard of. Older servers leave it out.
+    #[prost(uint64, optional, tag = "3")]
+    pub known_high_watermark: ::core::option::Option<u64>,
 }
 /// From a follower: its records at these offsets are damaged. Without offsets, it cannot replicate at all.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -40,9 +40,11 @@ pub(crate) fn wire_partition_message(sent: PartitionMessage) -> v1::ReplicationM
             high_watermark: high_watermark.get(),
             batches,
         }),
-        Body::Progress { incarnation, durable_end } => {
-            Wire::Progress(v1::ReplicationProgress { incarnation: incarnation.get(), durable_end: durable_end.get() })
-        }
+        Body::Progress { incarnation, durable_end, known_high_watermark } => Wire::Progress(v1::ReplicationProgress {
+            incarnation: incarnation.get(),
+            durable_end: durable_end.get(),
+            known_high_watermark: known_high_watermark.map(Offset::get),
+        }),
         Body::Fenced => Wire::Fenced(v1::Empty {}),
         Body::Damaged { incarnation, damaged } => {
             let (start, end) = damaged.first().map_or((0, 0), |first| (first.start.get(), first.end.get()));
@@ -94,6 +96,7 @@ pub(crate) fn partition_message(wire: v1::ReplicationMessage) -> Result<Partitio
         Wire::Progress(progress) => Body::Progress {
             incarnation: BrokerIncarnation::new(progress.incarnation),
             durable_end: Offset::new(progress.durable_end),
+            known_high_watermark: progress.known_high_watermark.map(Offset::new),
         },
         Wire::Fenced(_) => Body::Fenced,
         Wire::Damaged(damaged) => Body::Damaged {
@@ -194,7 +197,8 @@ mod tests {
                 producers: Some("state".into()),
                 traces: vec![(offset(7), trace)],
             },
-            Body::Progress { incarnation, durable_end: offset(8) },
+            Body::Progress { incarnation, durable_end: offset(8), known_high_watermark: None },
+            Body::Progress { incarnation, durable_end: offset(8), known_high_watermark: Some(offset(7)) },
             Body::Fenced,
             Body::Damaged { incarnation, damaged },
             Body::Damaged { incarnation, damaged: Damage::default() },

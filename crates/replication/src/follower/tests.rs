@@ -108,8 +108,12 @@ fn damage(ranges: &[(u64, u64)]) -> Damage {
     ranges.iter().map(|(start, end)| offset(*start)..offset(*end)).collect()
 }
 
-fn progress(durable_end: u64) -> FollowerEffect {
-    send(Body::Progress { incarnation: BrokerIncarnation::new(5), durable_end: offset(durable_end) })
+fn progress(durable_end: u64, known_high_watermark: u64) -> FollowerEffect {
+    send(Body::Progress {
+        incarnation: BrokerIncarnation::new(5),
+        durable_end: offset(durable_end),
+        known_high_watermark: Some(offset(known_high_watermark)),
+    })
 }
 
 fn advance(end: u64) -> FollowerEffect {
@@ -131,18 +135,18 @@ fn the_watermark_moves_after_the_records_are_durable_and_never_beyond_them() {
     follower.appended(30, 0, 2);
     assert_eq!(follower.append(Some(30), 2, 9), [FollowerEffect::Append]);
     follower.appended(30, 2, 4);
-    assert_eq!(follower.durable(4), [progress(4), advance(4)]);
-    assert_eq!(follower.bare(Some(30), 4, 3), [progress(4)], "it never goes back");
+    assert_eq!(follower.durable(4), [progress(4, 9), advance(4)]);
+    assert_eq!(follower.bare(Some(30), 4, 3), [progress(4, 9)], "it never goes back");
 }
 
 #[test]
 fn a_watermark_told_alone_is_confirmed_at_once_or_with_what_is_not_durable_yet() {
     let (mut follower, _) = Fixture::of(&[(10, 0)], 5, 3);
-    assert_eq!(follower.bare(Some(10), 5, 4), [progress(5), advance(4)]);
+    assert_eq!(follower.bare(Some(10), 5, 4), [progress(5, 4), advance(4)]);
     follower.append(Some(10), 5, 4);
     follower.appended(30, 5, 6);
     assert_eq!(follower.bare(Some(30), 6, 6), [advance(5)]);
-    assert_eq!(follower.durable(6), [progress(6), advance(6)]);
+    assert_eq!(follower.durable(6), [progress(6, 6), advance(6)]);
 }
 
 #[test]
@@ -161,8 +165,8 @@ fn an_append_that_comes_twice_is_confirmed_and_not_appended() {
     follower.append(Some(10), 5, 3);
     follower.appended(30, 5, 6);
     follower.durable(6);
-    assert_eq!(follower.append(Some(10), 5, 3), [progress(6)]);
-    assert_eq!(follower.append(Some(10), 5, 6), [progress(6), advance(6)], "the watermark it carries is news");
+    assert_eq!(follower.append(Some(10), 5, 3), [progress(6, 3)]);
+    assert_eq!(follower.append(Some(10), 5, 6), [progress(6, 6), advance(6)], "the watermark it carries is news");
 }
 
 #[test]

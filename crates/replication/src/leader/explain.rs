@@ -287,7 +287,11 @@ mod tests {
     }
 
     fn hear(leader: &mut Leader, from: &str, durable_end: u64) {
-        let body = Body::Progress { incarnation: BrokerIncarnation::new(1), durable_end: Offset::new(durable_end) };
+        let body = Body::Progress {
+            incarnation: BrokerIncarnation::new(1),
+            durable_end: Offset::new(durable_end),
+            known_high_watermark: None,
+        };
         step(leader, Event::Received { from: broker(from), message: Message::new(EPOCH, body) });
     }
 

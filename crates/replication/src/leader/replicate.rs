@@ -88,9 +88,12 @@ impl Leader {
                     }
                 }
             }
-            Body::Progress { incarnation, durable_end } => {
+            Body::Progress { incarnation, durable_end, known_high_watermark } => {
                 if follower.admit(incarnation, elapsed) {
                     follower.confirm(durable_end, log_end, elapsed);
+                    if let Some(known) = known_high_watermark {
+                        follower.confirm_high_watermark(known, elapsed);
+                    }
                 }
             }
             Body::Damaged { incarnation, damaged } => {

@@ -125,7 +125,10 @@ impl Fixture {
         if replica == "a" {
             return self.step(Event::DurableEnd { end });
         }
-        self.hear(replica, Body::Progress { incarnation: BrokerIncarnation::new(1), durable_end: end })
+        self.hear(
+            replica,
+            Body::Progress { incarnation: BrokerIncarnation::new(1), durable_end: end, known_high_watermark: None },
+        )
     }
 
     fn hear(&mut self, from: &str, body: Body) -> Vec<Effect> {

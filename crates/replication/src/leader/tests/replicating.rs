@@ -138,6 +138,25 @@ fn an_idle_leader_whose_followers_are_abreast_needs_no_tick() {
 }
 
 #[test]
+fn a_late_answer_does_not_confirm_a_watermark_that_was_lost() {
+    let progress = |known| Body::Progress {
+        incarnation: BrokerIncarnation::new(1),
+        durable_end: Offset::new(1),
+        known_high_watermark: Some(Offset::new(known)),
+    };
+    let mut fixture = Fixture::pair();
+    fixture.store();
+    fixture.step(Event::Pushed { to: broker("b"), end: Offset::new(1), bytes: 100 });
+    fixture.durable("a", 1);
+    fixture.hear("b", progress(0));
+    assert_eq!(fixture.tick(1), [notice("b", Some(30), 1, 1)]);
+    fixture.hear("b", progress(0));
+    assert_eq!(fixture.tick(2), [notice("b", Some(30), 1, 1)]);
+    fixture.hear("b", progress(1));
+    assert_eq!(fixture.leader.next_tick(), None);
+}
+
+#[test]
 fn a_watermark_told_alone_that_gets_lost_is_told_again() {
     let mut fixture = Fixture::pair();
     fixture.store();
@@ -224,7 +243,11 @@ fn strangers_and_earlier_lives_are_not_believed() {
     assert_eq!(fixture.durable("stranger", 1), []);
     assert_eq!(fixture.position("b", 2, None, 0, 0), [push("b", 0, 1000)]);
     assert_eq!(fixture.durable("b", 1), [], "its life before said that");
-    let progress = Body::Progress { incarnation: BrokerIncarnation::new(2), durable_end: Offset::new(1) };
+    let progress = Body::Progress {
+        incarnation: BrokerIncarnation::new(2),
+        durable_end: Offset::new(1),
+        known_high_watermark: None,
+    };
     assert_eq!(fixture.hear("b", progress), [advance(1)]);
 }
 

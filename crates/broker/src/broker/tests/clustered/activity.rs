@@ -21,7 +21,7 @@ async fn shown(broker: &Broker) -> Vec<String> {
 async fn no_event_is_lost_with_the_controller() {
     let mut cluster = Cluster { network: Arc::default(), volumes: Vec::new(), brokers: Vec::new() };
     for at in 0..3 {
-        let join = if at == 0 { Vec::new() } else { vec!["n1".to_owned()] };
+        let join = addresses_to_join(at);
         let config = cluster.config(at, &FaultyVolume::new(at as u64), join, false);
         cluster.brokers.push(Broker::start(BrokerConfig { activity: Some(PUBLISHED), ..config }).await.unwrap());
     }

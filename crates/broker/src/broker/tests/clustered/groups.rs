@@ -11,7 +11,7 @@ use crate::{CursorName, FetchAssignmentsError};
 async fn cluster() -> Cluster {
     let mut cluster = Cluster { network: Arc::default(), volumes: Vec::new(), brokers: Vec::new() };
     for at in 0..3 {
-        let join = if at == 0 { Vec::new() } else { vec!["n1".to_owned()] };
+        let join = addresses_to_join(at);
         let config = cluster.config(at, &FaultyVolume::new(at as u64), join, false);
         cluster.brokers.push(Broker::start(BrokerConfig { cursors: KEPT, ..config }).await.unwrap());
     }

@@ -102,7 +102,7 @@ async fn each_move_says_what_it_waits_for() {
 async fn a_move_below_the_feature_level_of_balancing_is_listed() {
     let mut cluster = Cluster::of(0).await;
     for at in 0..3 {
-        let join = if at == 0 { Vec::new() } else { vec!["n1".to_owned()] };
+        let join = addresses_to_join(at);
         let mut config = cluster.config(at, &FaultyVolume::new(at as u64), join, false);
         config.cluster.holds_feature_level = true;
         cluster.brokers.push(Broker::start(config).await.unwrap());

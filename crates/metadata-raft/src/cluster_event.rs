@@ -115,6 +115,29 @@ pub struct ReassignedPartitions {
     pub name: StreamName,
     /// The partitions, ascending.
     pub partitions: Vec<(PartitionId, Partition)>,
+    /// The earlier states of those partitions that the command reassigned more than once, in the order of the changes.
+    /// The simulator checks them, and no server acts on them. Empty unless several events were merged into this one.
+    pub superseded: Vec<(PartitionId, Partition)>,
+}
+
+impl ReassignedPartitions {
+    pub(crate) fn new(stream: &Stream, partitions: Vec<(PartitionId, Partition)>) -> Self {
+        Self { stream: stream.id, name: stream.name.clone(), partitions, superseded: Vec::new() }
+    }
+
+    /// Sorts the partitions, and moves all but the last state of each to `superseded`.
+    fn keep_last_states(&mut self) {
+        if self.partitions.is_sorted_by(|(one, _), (next, _)| one < next) {
+            return;
+        }
+        let mut last_states = BTreeMap::new();
+        for (number, state) in self.partitions.drain(..) {
+            if let Some(earlier) = last_states.insert(number, state) {
+                self.superseded.push((number, earlier));
+            }
+        }
+        self.partitions.extend(last_states);
+    }
 }
 
 /// The index of an applied command and what it changed. A rejected command has no events.
@@ -127,6 +150,7 @@ pub struct Applied {
 }
 
 /// Merges the reassignments of one command into one event for each stream, with the last state of each partition.
+/// Its earlier states go to [`ReassignedPartitions::superseded`].
 ///
 /// A command can change a partition twice, and both states have the same epoch. A broker would ignore the second one.
 pub(crate) fn merge_reassignments(events: Vec<ClusterEvent>) -> Vec<ClusterEvent> {
@@ -143,12 +167,8 @@ pub(crate) fn merge_reassignments(events: Vec<ClusterEvent>) -> Vec<ClusterEvent
         merged.push(event);
     }
     for event in &mut merged {
-        if let ClusterEvent::PartitionsReassigned(ReassignedPartitions { partitions, .. }) = event
-            && !partitions.is_sorted_by(|(one, _), (next, _)| one < next)
-        {
-            partitions.reverse();
-            partitions.sort_by_cached_key(|(number, _)| *number);
-            partitions.dedup_by_key(|(number, _)| *number);
+        if let ClusterEvent::PartitionsReassigned(reassigned) = event {
+            reassigned.keep_last_states();
         }
     }
     merged

@@ -134,6 +134,6 @@ impl ClusterState {
         let stream = self.streams.get(name.as_str())?;
         ids.sort_unstable();
         let partitions = ids.into_iter().filter_map(|id| Some((id, stream.partition(id)?.clone()))).collect();
-        Some(ReassignedPartitions { stream: stream.id, name: name.clone(), partitions })
+        Some(ReassignedPartitions::new(stream, partitions))
     }
 }

@@ -171,8 +171,7 @@ impl ClusterState {
         let partition = stream.partition_mut(name.partition).ok_or(Rejection::PartitionNotFound)?;
         partition.trimmed_to = *start;
         let partitions = vec![(name.partition, partition.clone())];
-        let trimmed = ReassignedPartitions { stream: stream.id, name: stream.name.clone(), partitions };
-        Ok(vec![ClusterEvent::PartitionTrimmed(trimmed)])
+        Ok(vec![ClusterEvent::PartitionTrimmed(ReassignedPartitions::new(stream, partitions))])
     }
 
     /// Gives all partitions the roles that `roles` returns. Each decision sees the loads that the earlier ones left.
@@ -236,8 +235,7 @@ impl ClusterState {
         self.brokers.replicas.replace(&name.stream, name.partition, &partition.replicas, &roles.replicas);
         seat(index, partition, roles, &mut self.brokers);
         let partitions = vec![(name.partition, partition.clone())];
-        let reassigned = ReassignedPartitions { stream: stream.id, name: stream.name.clone(), partitions };
-        Ok(vec![ClusterEvent::PartitionsReassigned(reassigned)])
+        Ok(vec![ClusterEvent::PartitionsReassigned(ReassignedPartitions::new(stream, partitions))])
     }
 }
 
@@ -266,8 +264,7 @@ fn seat_stream(
         seat(index, partition, wanted, brokers);
         changed.push((number, partition.clone()));
     }
-    let reassigned = ReassignedPartitions { stream: stream.id, name: stream.name.clone(), partitions: changed };
-    (!reassigned.partitions.is_empty()).then_some(ClusterEvent::PartitionsReassigned(reassigned))
+    (!changed.is_empty()).then(|| ClusterEvent::PartitionsReassigned(ReassignedPartitions::new(stream, changed)))
 }
 
 /// Whether this is the present incarnation of a replica: neither has its broker restarted since, nor was the replica

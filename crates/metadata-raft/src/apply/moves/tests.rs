@@ -205,3 +205,30 @@ fn a_rebalance_waits_for_a_restarting_server_but_not_for_a_dead_one() {
     check_counts(&cluster, 0, 0);
     assert_eq!(cluster.state.replica_count_on(&broker("3")), 0);
 }
+
+#[test]
+fn an_entry_that_gives_up_a_copy_and_starts_a_move_reports_both_states() {
+    let mut cluster = grown(1);
+    cluster.done(Command::ChangeInSync(cluster.in_sync("s", 0, &["1"])));
+    cluster.done(Command::QueueMoves(vec![Move {
+        partition: cluster.in_sync("s", 0, &[]).partition,
+        from: ["1", "2", "3"].map(broker).into(),
+        to: ["1", "4", "3"].map(broker).into(),
+        reason: MoveReason::DiskSpace,
+        origin: MoveOrigin::Operator,
+        stage: MoveStage::Queued,
+    }]));
+    cluster.set_disk("2", Disk { is_full: true, ..Disk::default() });
+    cluster.check("s", "1: 1 2 3 / 1 + 2 3");
+    check_counts(&cluster, 0, 1);
+
+    let events = cluster.done(Command::ChangeInSync(cluster.in_sync("s", 0, &["1", "3"])));
+    cluster.check("s", "1: 1 4 3 / 1 3");
+    let [ClusterEvent::PartitionsReassigned(reassigned)] = &events[..] else { panic!("{events:?}") };
+    let [(_, before_move)] = &reassigned.superseded[..] else { panic!("{reassigned:?}") };
+    assert_eq!(*before_move.replicas, ["1", "2", "3"].map(broker));
+    assert_eq!(*before_move.isr, ["1", "3"].map(broker));
+    assert!(before_move.eligible.is_empty());
+    let [(_, last)] = &reassigned.partitions[..] else { panic!("{reassigned:?}") };
+    assert_eq!(last, cluster.partition("s", 0));
+}

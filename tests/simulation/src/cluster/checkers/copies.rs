@@ -32,6 +32,13 @@ impl Copies {
             self.before_move = Some(agreed.replicas.iter().cloned().collect());
         }
     }
+
+    /// One command can take a replica out of sync and then start the move that removes it. That move drops no whole
+    /// copy. A replica that the earlier step has removed still counts, because that removal must be checked too.
+    fn discount_out_of_sync(&mut self, earlier: &Partition) {
+        let still_whole = whole_copies(earlier);
+        self.whole.retain(|id| still_whole.contains(id) || !earlier.replicas.contains(id));
+    }
 }
 
 impl WholeCopies {
@@ -61,6 +68,10 @@ impl WholeCopies {
                     }
                 }
                 ClusterEvent::PartitionsReassigned(reassigned) => {
+                    for (partition, earlier) in &reassigned.superseded {
+                        let key = PartitionKey { stream: reassigned.stream, partition: *partition };
+                        known.entry(key).or_default().discount_out_of_sync(earlier);
+                    }
                     for (partition, agreed) in &reassigned.partitions {
                         let key = PartitionKey { stream: reassigned.stream, partition: *partition };
                         let copies = known.entry(key).or_default();
@@ -94,4 +105,70 @@ fn check_change(key: PartitionKey, copies: &Copies, after: &Partition, slow: &BT
         return Ok(());
     }
     Err(format!("{key} has fewer whole copies than {before:?}, because server {gone} has left: {after:?}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use liftbridge_metadata_raft::{PartitionArchive, ReassignedPartitions};
+    use liftbridge_types::{LeaderEpoch, Offset, PartitionEpoch, PartitionId, StreamId, StreamName};
+
+    use super::*;
+
+    /// A partition whose replicas and in-sync replicas are written as `a b c`.
+    fn partition(replicas: &str, isr: &str) -> Partition {
+        let ids = |text: &str| text.split(' ').map(|id| BrokerId::new(id).unwrap()).collect::<Arc<[BrokerId]>>();
+        Partition {
+            leader: ids(isr).first().cloned(),
+            replicas: ids(replicas),
+            isr: ids(isr),
+            eligible: Arc::default(),
+            leader_epoch: LeaderEpoch::new(1),
+            epoch: PartitionEpoch::new(1),
+            paused: false,
+            paused_itself: false,
+            readonly: false,
+            pause_changes: None,
+            readonly_changes: None,
+            leaving: Arc::default(),
+            joined: Arc::default(),
+            majority_of: 3,
+            trimmed_to: Offset::ZERO,
+            archive: PartitionArchive::default(),
+            loss: None,
+            unclean_epoch: None,
+            given_up_end: Offset::ZERO,
+        }
+    }
+
+    fn applied(earlier: Option<Partition>, last: Partition) -> Applied {
+        let reassigned = ReassignedPartitions {
+            stream: StreamId::new(1),
+            name: StreamName::new("s").unwrap(),
+            partitions: vec![(PartitionId::default(), last)],
+            superseded: Vec::from_iter(earlier.map(|state| (PartitionId::default(), state))),
+        };
+        Applied { index: LogIndex::new(1), events: vec![ClusterEvent::PartitionsReassigned(reassigned)] }
+    }
+
+    /// The verdict on a command that replaces `c` with the empty replica `d`, after an optional earlier step.
+    fn replace_c_after(earlier: Option<Partition>) -> Verdict {
+        let mut copies = WholeCopies::default();
+        copies.on_applied(1, &applied(None, partition("a b c", "a b c"))).unwrap();
+        copies.on_applied(1, &applied(earlier, partition("a b d", "a b")))
+    }
+
+    #[test]
+    fn a_move_may_drop_a_replica_that_the_same_command_took_out_of_sync() {
+        assert_eq!(replace_c_after(Some(partition("a b c", "a b"))), Ok(()));
+    }
+
+    #[test]
+    fn no_step_of_a_command_may_drop_a_replica_that_is_in_sync() {
+        for earlier in [None, Some(partition("c b a", "c b a")), Some(partition("a b", "a b"))] {
+            let verdict = replace_c_after(earlier);
+            assert!(verdict.unwrap_err().contains("server c has left"));
+        }
+    }
 }

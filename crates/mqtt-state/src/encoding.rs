@@ -3,6 +3,7 @@
 //! That format has no field names. So another field or another order of fields needs a new version and feature level.
 
 use bytes::Bytes;
+use postcard::ser_flavors::Size;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -11,6 +12,11 @@ const VERSION: u8 = 1;
 /// The bytes of a record or a call.
 pub fn encode(value: &impl Serialize) -> Bytes {
     postcard::to_extend(value, vec![VERSION]).expect("all lists have a known length, and a vector grows").into()
+}
+
+/// The length of what [`encode`] would return, without allocating it.
+pub fn encoded_len(value: &impl Serialize) -> usize {
+    postcard::serialize_with_flavor(&(VERSION, value), Size::default()).expect("all lists have a known length")
 }
 
 /// Reads what [`encode`] has written.
@@ -49,5 +55,18 @@ pub(crate) mod owner {
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Owner>, D::Error> {
         Ok(Option::<&str>::deserialize(deserializer)?.and_then(Owner::parse))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_counted_length_is_that_of_the_encoding() {
+        for length in [0, 127, 128, 70_000] {
+            let text = "x".repeat(length);
+            assert_eq!(encoded_len(&text), encode(&text).len());
+        }
     }
 }

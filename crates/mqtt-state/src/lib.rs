@@ -30,7 +30,7 @@ pub use calls::{
     CloseSession, Eviction, MqttAnswer, MqttCall, MqttError, OpenSession, RetainedPage, RetainedRequest, SessionList,
     SessionRequest, SessionSummary, WillChoice,
 };
-pub use encoding::{decode, encode};
+pub use encoding::{decode, encode, encoded_len};
 pub use filter::Filter;
 pub use message::{Properties, Qos, RoutedMessage, SessionKey, TopicMessage};
 pub use receipts::{Append, Arrival, Receipts};

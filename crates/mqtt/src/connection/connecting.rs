@@ -7,7 +7,9 @@ use std::time::Duration;
 use liftbridge_auth::Authorized;
 use liftbridge_broker::OpenedSession;
 use liftbridge_gate::{Caller, Credentials, GateSession};
-use liftbridge_mqtt_state::{OpenSession, RoutedMessage, SessionKey, TopicMessage, WillChoice, encode, subject_of};
+use liftbridge_mqtt_state::{
+    OpenSession, RoutedMessage, SessionKey, TopicMessage, WillChoice, encoded_len, subject_of,
+};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::delivering::Deliveries;
@@ -178,7 +180,7 @@ async fn open_session(
     let admitted = caller.admit_mqtt_session()?;
     let identity = caller.identity();
     let key = SessionKey { user: (!identity.is_anonymous()).then(|| identity.name.to_string()), client_id };
-    let will_bytes = connect.will.as_ref().map_or(0, |will| encode(will).len());
+    let will_bytes = connect.will.as_ref().map_or(0, encoded_len);
     let will = match connect.will.take() {
         Some(message) => Some(Box::new(checked_will(context, &caller, &key, message).await?)),
         None => None,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use liftbridge_mqtt_state::{MqttError, Receipts, SessionState, Window, encode};
+use liftbridge_mqtt_state::{MqttError, Receipts, SessionState, Window, encoded_len};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -90,7 +90,7 @@ impl Connection {
     /// Saves the session now.
     pub(super) async fn save(&mut self, cause: SaveCause) -> Result<(), MqttError> {
         let state = self.state_to_save();
-        if let Some(bytes) = (encode(&state).len() + self.saves.will_bytes).checked_sub(FREE_SAVE_BYTES) {
+        if let Some(bytes) = (encoded_len(&state) + self.saves.will_bytes).checked_sub(FREE_SAVE_BYTES) {
             match cause {
                 SaveCause::Request => self.publishes.spend_quota(bytes),
                 SaveCause::Delivery => self.deliveries.spend_quota(bytes),

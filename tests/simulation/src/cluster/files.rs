@@ -114,8 +114,8 @@ impl Files {
         Self(files)
     }
 
-    /// The last offset of each batch with records that the log files have. It is found without the log's recovery,
-    /// which is under test.
+    /// The last offset of each batch with records and of each transaction marker that the log files have. It is found
+    /// without the log's recovery, which is under test.
     pub(super) fn last_offsets(&self) -> Vec<Offset> {
         let storage = MemoryVolume::new().directory("log");
         self.write(&*storage).expect("it is in memory");
@@ -123,7 +123,7 @@ impl Files {
         for file in log_files(&*storage).expect("it is in memory") {
             let note = |item| {
                 if let ScanItem::Batch { batch, .. } = item
-                    && batch.header().record_count > 0
+                    && (batch.header().record_count > 0 || batch.role().is_marker())
                 {
                     offsets.extend(batch.header().end_offset().previous());
                 }
@@ -132,5 +132,25 @@ impl Files {
             scan_file(&*storage, &file, note).expect("it is in memory");
         }
         offsets
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use liftbridge_commitlog::{CommitLog, LogOptions, ProducerStamp};
+    use liftbridge_types::{LeaderEpoch, Timestamp};
+
+    use super::*;
+
+    #[test]
+    fn a_log_with_only_a_transaction_marker_has_an_offset_to_lose() {
+        let storage = MemoryVolume::new().directory("log");
+        let (mut log, _) = CommitLog::open(Arc::clone(&storage), LogOptions::default()).unwrap();
+        let producer = ProducerStamp { id: 1, epoch: 0, base_sequence: 0 };
+        log.append_marker(producer, true, LeaderEpoch::new(1), Timestamp::EPOCH).unwrap();
+        log.close().unwrap();
+        assert_eq!(Files::read(&*storage).unwrap().last_offsets(), [Offset::ZERO]);
     }
 }

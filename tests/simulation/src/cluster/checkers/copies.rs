@@ -165,7 +165,16 @@ mod tests {
     }
 
     #[test]
-    fn no_step_of_a_command_may_drop_a_replica_that_is_in_sync() {
+    fn an_earlier_step_does_not_bring_back_the_copy_of_a_removed_server() {
+        let mut copies = WholeCopies::default();
+        copies.on_applied(1, &applied(None, partition("a b c", "a b c"))).unwrap();
+        let mut removal = applied(Some(partition("c b a", "c b a")), partition("a b d", "a b"));
+        removal.events.insert(0, ClusterEvent::BrokerRemoved(BrokerId::new("c").unwrap()));
+        assert_eq!(copies.on_applied(1, &removal), Ok(()));
+    }
+
+    #[test]
+    fn a_move_may_not_drop_a_replica_that_was_still_in_sync() {
         for earlier in [None, Some(partition("c b a", "c b a")), Some(partition("a b", "a b"))] {
             let verdict = replace_c_after(earlier);
             assert!(verdict.unwrap_err().contains("server c has left"));

@@ -9,7 +9,7 @@ use crate::options::RetentionLimits;
 /// The facts about a segment that the decision needs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SegmentFacts {
-    /// The offset after its last record.
+    /// The offset after its last record, whether that is readable or lost.
     pub(crate) end: Offset,
     /// Bytes of the batches in the segment.
     pub(crate) bytes: u64,

@@ -207,8 +207,10 @@ fn tolerate_full_disk<T>(result: Result<T, AppendError>) -> Result<Option<T>, Ap
 
 fn facts(segment: &Segment, newest_time: Option<Timestamp>) -> SegmentFacts {
     let extent = segment.extent();
+    // A file that has lost its end still stands for those offsets, and the log start passes them when it is removed.
+    let end = extent.damaged.iter().map(|offsets| offsets.end).fold(extent.end, Offset::max);
     SegmentFacts {
-        end: extent.end,
+        end,
         bytes: extent.log_bytes,
         record_count: extent.record_count,
         newest_time,

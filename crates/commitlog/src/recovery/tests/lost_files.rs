@@ -188,3 +188,21 @@ fn a_truncation_leaves_no_evidence_of_a_loss_wherever_the_power_fails() {
         assert_eq!(open(&volume.directory("log")).1.damaged, [], "after {after}");
     }
 }
+
+#[test]
+fn retention_keeps_a_segment_until_its_lost_offsets_are_committed() {
+    let storage = crashed();
+    open(&storage).0.park(Offset::new(40)).unwrap();
+    let files = log_files(&*storage).unwrap();
+    let lost = files[1].base..files[2].base;
+    overwrite(&storage, &files[1].name, b"");
+    let retention = RetentionLimits { messages: Some(1), ..RetentionLimits::default() };
+    let (mut log, report) = CommitLog::open(storage, LogOptions { retention, ..options() }).unwrap();
+    assert_eq!(report.damaged, std::slice::from_ref(&lost));
+
+    log.clean(Timestamp::EPOCH, lost.end.previous().unwrap()).unwrap();
+    assert_eq!(log.log_start(), lost.start);
+
+    log.clean(Timestamp::EPOCH, lost.end).unwrap();
+    assert_eq!(log.log_start(), lost.end);
+}

@@ -355,7 +355,11 @@ impl Recovery<'_> {
                     keys.insert(base, stored.wrapped);
                 }
                 None if base < end => {
-                    segment.update_extent(|extent| extent.damaged = vec![base..end]);
+                    segment.update_extent(|extent| {
+                        // Offsets that are missing after the file stay damaged.
+                        extent.damaged.retain(|damaged| end <= damaged.start);
+                        extent.damaged.insert(0, base..end);
+                    });
                     self.report.damaged.retain(|damaged| damaged.end <= base || end <= damaged.start);
                     self.report.damaged.push(base..end);
                 }

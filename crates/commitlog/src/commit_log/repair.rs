@@ -170,9 +170,10 @@ impl CommitLog {
                 extent.end = extent_end;
             });
         }
-        if whole.end() < gap.resume {
-            // No bytes in the file show this damage.
-            whole.update_extent(|extent| extent.damaged.push(extent.end..gap.resume));
+        let expected_end = segments.get(index + 1).map_or(gap.resume, |next| next.base());
+        if whole.end() < expected_end {
+            // No bytes in the file show this damage. It may lie behind the gap, too.
+            whole.update_extent(|extent| extent.damaged.push(extent.end..expected_end));
         }
         if is_newest {
             self.active = None;
@@ -328,6 +329,22 @@ mod tests {
         log.park(Offset::new(12)).unwrap();
         drop(log);
         assert_eq!(all(&open(&volume)).unwrap(), good);
+    }
+
+    #[test]
+    fn a_repair_inside_a_segment_does_not_hide_that_the_next_file_is_gone() {
+        let (volume, log) = filled(7);
+        let good = all(&log).unwrap();
+        let segments = log.shared.segments();
+        drop(log);
+        volume.directory("log").remove(segments[1].log_name()).unwrap();
+        let mut log = open(&volume);
+        volume.flip_bit(&format!("log/{}", segments[0].log_name()), 50, 3).unwrap();
+
+        let rotted = damage(&log);
+        assert_eq!(log.repair(rotted, &good[..1]).unwrap(), Repair::Whole(Offset::ZERO..Offset::new(1)));
+
+        assert_eq!(damage(&log), segments[1].base()..segments[2].base());
     }
 
     #[test]

@@ -199,6 +199,22 @@ fn k2_a_lost_key_costs_its_segment_and_nothing_else_and_another_replica_has_what
 }
 
 #[test]
+fn a_lost_key_does_not_hide_that_the_next_file_is_gone() {
+    let storage = storage();
+    let keys = keys("a", &[("first", 1)]);
+    let mut log = open(&storage, &keys).unwrap();
+    append_synced(&mut log, 40);
+    log.park(log.log_end()).unwrap();
+    let segments = log.view().shared.segments();
+    drop(log);
+    storage.open(&file_names::key(segments[0].base())).unwrap().truncate(0).unwrap();
+    storage.remove(segments[1].log_name()).unwrap();
+
+    let first_left = segments[2].base().get();
+    assert_eq!(survey(&open(&storage, &keys).unwrap()), ((first_left..40).collect(), (0..first_left).collect()));
+}
+
+#[test]
 fn a_key_that_rots_while_it_is_in_use_is_found_and_made_anew() {
     let volume = FaultyVolume::new(1);
     let (storage, keys) = (volume.directory("log"), keys("a", &[("first", 1)]));

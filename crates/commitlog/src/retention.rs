@@ -39,8 +39,8 @@ pub(crate) fn releasable(
 }
 
 /// Counts the leading segments whose newest record is older than `age`. A segment without records is removed with
-/// them. If a segment has lost its records, their age is unknown. It then stays until the next segment with a known
-/// time is removed, so it can still be repaired until then.
+/// them. If a segment has lost its newest records, their age is unknown. It then stays until the next segment with a
+/// known time is removed, so it can still be repaired until then.
 fn beyond_age(sealed: &[SegmentFacts], age: Duration, now: Timestamp) -> usize {
     let is_due = |segment: &&SegmentFacts| segment.newest_time.is_none_or(|newest| now.since(newest) > age);
     let due: Vec<&SegmentFacts> = sealed.iter().take_while(is_due).collect();

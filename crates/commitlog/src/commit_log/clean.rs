@@ -20,8 +20,8 @@ use crate::stored_times::{goes_back, is_ahead, release_times, stored_times};
 
 impl CommitLog {
     /// Removes whole sealed segments beyond the retention limits and returns how many. A segment with a record at or
-    /// above `high_watermark` stays. Before that, a new segment is begun if the active one has reached its maximum
-    /// age.
+    /// above `high_watermark` stays, even if that record is lost. Before that, a new segment is begun if the active one
+    /// has reached its maximum age.
     ///
     /// The new log start is durable before the files are renamed. [`CommitLog::remove_released`] or the next opening
     /// unlinks them. Readers that have a file open can finish reading it. If the disk is so full that the new log
@@ -213,7 +213,8 @@ fn facts(segment: &Segment, newest_time: Option<Timestamp>) -> SegmentFacts {
         end,
         bytes: extent.log_bytes,
         record_count: extent.record_count,
-        newest_time,
+        // The lost records at its end may be much newer than the readable ones.
+        newest_time: newest_time.filter(|_| !segment.ends_damaged()),
         is_damaged: !extent.damaged.is_empty(),
     }
 }

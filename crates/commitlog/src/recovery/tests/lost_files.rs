@@ -206,3 +206,27 @@ fn retention_keeps_a_segment_until_its_lost_offsets_are_committed() {
     log.clean(Timestamp::EPOCH, lost.end).unwrap();
     assert_eq!(log.log_start(), lost.end);
 }
+
+#[test]
+fn lost_records_do_not_expire_with_the_older_ones_before_them() {
+    let second = |number| Timestamp::EPOCH.plus(Duration::from_secs(number));
+    let retention = RetentionLimits { age: Some(Duration::from_secs(5)), ..RetentionLimits::default() };
+    let options = LogOptions { segment_bytes_max: 1, retention, ..options() };
+    let storage = MemoryVolume::default().directory("log");
+    let (mut log, _) = CommitLog::open(storage.clone(), options).unwrap();
+    for time in [0, 10, 20, 30] {
+        let mut builder = BatchBuilder::new();
+        builder.push(None, b"value", &[]).unwrap();
+        log.append(&mut builder, LeaderEpoch::new(1), second(time)).unwrap();
+    }
+    log.park(Offset::new(4)).unwrap();
+    drop(log);
+    storage.remove(&file_names::log(Offset::new(1))).unwrap();
+    let (mut log, _) = CommitLog::open(storage, options).unwrap();
+
+    log.clean(second(12), Offset::new(4)).unwrap();
+    assert_eq!(log.log_start(), Offset::ZERO, "the lost record is two seconds old");
+
+    log.clean(second(26), Offset::new(4)).unwrap();
+    assert_eq!(log.log_start(), Offset::new(3));
+}

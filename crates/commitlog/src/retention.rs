@@ -17,7 +17,7 @@ pub(crate) struct SegmentFacts {
     pub(crate) record_count: u64,
     /// Time of the newest record. `None` if it is unknown or the segment has no records.
     pub(crate) newest_time: Option<Timestamp>,
-    /// Whether the segment has lost records.
+    /// Whether the segment has lost records. If so, a missing `newest_time` means that their age is unknown.
     pub(crate) is_damaged: bool,
 }
 

@@ -172,7 +172,7 @@ impl CommitLog {
         }
         let expected_end = segments.get(index + 1).map_or(gap.resume, |next| next.base());
         if whole.end() < expected_end {
-            // No bytes in the file show this damage. It may lie behind the gap, too.
+            // Offsets that are missing before the next segment stay damaged. No bytes in the file show them.
             whole.update_extent(|extent| extent.damaged.push(extent.end..expected_end));
         }
         if is_newest {

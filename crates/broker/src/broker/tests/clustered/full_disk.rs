@@ -5,7 +5,10 @@ use liftbridge_metadata_raft::Part;
 use super::*;
 
 /// Less free space than a server needs, but more than these tests store.
-const HARDLY_ANY_ROOM: u64 = 1024 * 1024;
+const HARDLY_ANY_ROOM: u64 = 3 * 1024 * 1024;
+/// Each sync takes a block of the journal, however small its message is. At full speed, a publisher would use up the
+/// room before the server looks at its disk, and a leader that cannot write rightly refuses a publish.
+const PUBLISH_INTERVAL: Duration = Duration::from_millis(5);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn publishers_do_not_notice_that_a_leaders_disk_gets_full() {
@@ -24,10 +27,13 @@ async fn publishers_do_not_notice_that_a_leaders_disk_gets_full() {
     cluster.volumes[at].limit_free_bytes(Some(HARDLY_ANY_ROOM));
     let is_led_elsewhere = || leader(&cluster.brokers[0], name).is_some_and(|leader| leader != full);
     let published = async {
+        let mut turns = tokio::time::interval(PUBLISH_INTERVAL);
+        turns.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut next = 0;
         while !is_led_elsewhere() {
             assert_eq!(publish_ok(&cluster.brokers[at], name, 0, "x").await, next);
             next += 1;
+            turns.tick().await;
         }
     };
     tokio::time::timeout(Duration::from_secs(30), published).await.expect("another one leads");

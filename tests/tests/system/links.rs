@@ -119,7 +119,7 @@ async fn run(server: &Server, line: &str) -> String {
 }
 
 /// Looks until it finds what is wanted. A failing test shows each new finding.
-async fn until<T: Debug>(look: impl AsyncFn() -> T, is_wanted: impl Fn(&T) -> bool) -> T {
+pub(crate) async fn until<T: Debug>(look: impl AsyncFn() -> T, is_wanted: impl Fn(&T) -> bool) -> T {
     let mut shown = String::new();
     within("the wanted state", async {
         loop {

@@ -57,7 +57,12 @@ async fn the_session_and_the_retained_message_of_level_22_go_on() {
     let directory = directory_with("mqtt-v22");
     let options = options().with_config("streams.retention.max.age: 0").with_config("cursors.stream.partitions: 0");
     let server = Server::start_with(&directory.path().join("data"), &options).await;
-    let mut device = Device::connect(&server, SESSION_PRESENT).await;
+    check_waiting_and_retained_messages(&server).await;
+}
+
+/// In the fixtures, a message on the topic `t` waits for the client `d`, and the topic `r` has a retained one.
+pub(crate) async fn check_waiting_and_retained_messages(server: &Server) {
+    let mut device = Device::connect(server, SESSION_PRESENT).await;
     device.exchange(b"", b"\x32\x0B\0\x01t\0\x01waited").await;
     device.exchange(b"\x82\x06\0\x01\0\x01r\0", b"\x90\x03\0\x01\0\x31\x07\0\x01rkept").await;
 }

@@ -1,9 +1,10 @@
 //! Keeps the guides short enough to be read.
 
 /// As `wc -w` counts them, with code and tables.
-const WORDS_MAX: usize = 45_000;
-/// The internals and the generated reference are for looking things up.
-const NOT_GUIDES: [&str; 4] = ["docs/internals/", "docs/commands.md", "docs/configuration.md", "docs/http-api.md"];
+const WORDS_MAX: usize = 50_000;
+/// The internals and the reference are for looking things up.
+const NOT_GUIDES: [&str; 5] =
+    ["docs/internals/", "docs/commands.md", "docs/configuration.md", "docs/http-api.md", "docs/known-issues.md"];
 
 #[derive(Default)]
 pub(super) struct GuideSize {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use liftbridge_auth::Rule;
 use liftbridge_auth::{AccessChange, AccessRejection, Authorized, RejectionKind};
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::MQTT_LEVEL;
 use liftbridge_metadata_raft::{ACCESS_LEVEL, Command, Rejection};
 use liftbridge_partition::{MetadataUnavailable, classes};
@@ -99,6 +100,7 @@ impl AccessCalls<'_> {
     ///
     /// # Errors
     /// See [`ChangeAccessError`].
+    #[boxed]
     pub async fn change_access(self, change: Authorized<AccessChange>) -> Result<u64, ChangeAccessError> {
         self.broker.check_level(ACCESS_LEVEL).map_err(|LevelNotReached { old_servers, .. }| {
             match old_servers.is_empty() {
@@ -135,12 +137,14 @@ impl AccessCalls<'_> {
 
     /// The servers that do not confirm within [`ACCESS_TIMEOUT`] that they use this version. Fenced servers are asked,
     /// too: they may still serve clients.
+    #[boxed]
     pub async fn servers_behind(self, version: u64) -> Vec<BrokerId> {
         let statuses = self.ask_servers(version, ACCESS_TIMEOUT).await.into_iter();
         statuses.filter(|(_, it)| it.as_ref().is_none_or(|it| it.version < version)).map(|(id, _)| id).collect()
     }
 
     /// What each server decides by. `None` for a server that does not answer.
+    #[boxed]
     pub async fn access_statuses(self, _request: &Authorized<()>) -> Vec<(BrokerId, Option<AccessStatus>)> {
         self.ask_servers(0, STATUS_TIMEOUT).await
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_commitlog::Batch;
 use liftbridge_metadata_raft::{AlterStream, Command, CreateStream, ReplicaCount};
 use liftbridge_partition::{CheckedBatch, PublishError, StreamPolicy};
@@ -37,6 +38,7 @@ impl Copier {
     ///
     /// # Errors
     /// That of the first batch that is not.
+    #[boxed]
     pub async fn append(&self, batches: Vec<CheckedBatch>) -> Result<(), PublishError> {
         let mut outcomes = Vec::new();
         for batch in batches {

@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use liftbridge_auth::{Authorized, Owner};
+use liftbridge_boxed::boxed;
 use liftbridge_coordinator::WARNING_PREFIX;
 use liftbridge_metadata_raft::{
     ClusterState, Command, FAILOVER_LEVEL, LINKS_LEVEL, LogIndex, Part, QueueOwner, Stream,
@@ -60,6 +61,7 @@ impl LinkCalls<'_> {
     }
 
     /// Waits for a higher [version](Self::version). `None` if the server is stopping.
+    #[boxed]
     pub async fn version_after(self, version: u64) -> Option<u64> {
         self.node.member.agreement.carried_out_after(LogIndex::new(version)).await.map(LogIndex::get)
     }
@@ -144,6 +146,7 @@ impl LinkCalls<'_> {
     ///
     /// # Errors
     /// When it is gone.
+    #[boxed]
     pub async fn copier(self, stream: &StreamName, id: StreamId, partition: PartitionId) -> Result<Copier, LinkError> {
         let copier = Copier::of(self.broker, stream, partition).await.map_err(LinkError::unavailable)?;
         // The copier finds its stream by name. One that was created again must not get the old stream's batches.
@@ -154,6 +157,7 @@ impl LinkCalls<'_> {
     }
 
     /// Where the committed messages of partitions begin and end. Those whose leaders do not answer are left out.
+    #[boxed]
     pub async fn committed(
         self,
         partitions: BTreeSet<(StreamId, PartitionId)>,
@@ -165,6 +169,7 @@ impl LinkCalls<'_> {
     ///
     /// # Errors
     /// See [`FetchError`].
+    #[boxed]
     pub async fn fetch(self, fetch: Fetch) -> Result<Fetched, FetchError> {
         self.broker.reading().fetch(Authorized::internal(fetch)).await
     }
@@ -173,6 +178,7 @@ impl LinkCalls<'_> {
     ///
     /// # Errors
     /// When one is not.
+    #[boxed]
     pub async fn publish(self, stream: &str, partition: PartitionId, messages: Vec<Message>) -> Result<(), LinkError> {
         self.publish_for(stream, partition, messages, |request| Ok(Authorized::internal(request))).await.map(drop)
     }
@@ -213,6 +219,7 @@ impl LinkCalls<'_> {
     }
 
     /// Whether one of these streams has a schema check, or a subject that is named after it in the cluster's registry.
+    #[boxed]
     pub async fn uses_schemas(self, streams: &BTreeSet<String>) -> bool {
         // If the registry cannot be read now, it is better taken along than left behind.
         let Ok(registry) = self.broker.schemas().registry(&Authorized::internal(())).await else { return true };
@@ -229,6 +236,7 @@ impl LinkCalls<'_> {
     ///
     /// # Errors
     /// When the cluster's own registry is not in use.
+    #[boxed]
     pub async fn schemas_stream(self) -> Result<Arc<Stream>, LinkError> {
         self.broker.schemas().check_internal().map_err(|error| LinkRefusal::OtherRegistry.because(error.text))?;
         self.broker.schemas().make_stream().await.map_err(LinkError::Unavailable)
@@ -238,12 +246,14 @@ impl LinkCalls<'_> {
     ///
     /// # Errors
     /// When the registry does not answer.
+    #[boxed]
     pub async fn skip_schema_ids(self) -> Result<(), LinkError> {
         let request = ChangeSchemas { change: Change::SkipIds, only_managers_register: false };
         self.broker.schemas().change(Authorized::internal(request)).await.map(drop).map_err(LinkError::unavailable)
     }
 
     /// Asks the links on these servers. An answer is `None` if its server gives none.
+    #[boxed]
     pub async fn ask(self, servers: &BTreeSet<BrokerId>, question: Bytes) -> Vec<Option<Bytes>> {
         let ask = async |id| self.node.member.ask(id, AskLinks(question.clone())).await.ok().flatten();
         join_all(Vec::from_iter(servers.iter().map(ask))).await
@@ -254,6 +264,7 @@ impl LinkCalls<'_> {
     }
 
     /// How the linked streams of the cluster are doing.
+    #[boxed]
     pub async fn status(self, _request: &Authorized<()>) -> Vec<LinkedStream> {
         let Some(service) = self.node.link_service() else { return Vec::new() };
         service.status().await

@@ -36,6 +36,7 @@ mod worker;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{LogIndex, QUEUES_LEVEL, Queue, QueuedStream};
 use liftbridge_queues::{QueueError, StateId, StreamPartition, failed_stream};
 use liftbridge_types::{BrokerId, NAME_BYTES_MAX, Offset};
@@ -94,6 +95,7 @@ impl QueueCalls<'_> {
     ///
     /// # Errors
     /// When there is none, or this server cannot know that yet.
+    #[boxed]
     pub async fn find(self, name: &str) -> Result<Arc<Queue>, QueueError> {
         self.check_running()?;
         self.check_level()?;

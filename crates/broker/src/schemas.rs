@@ -30,6 +30,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use liftbridge_auth::{Authorized, Owner};
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::SCHEMAS_LEVEL;
 use liftbridge_schemas::{Code, Registry, RegistryError};
 use liftbridge_types::internal_streams::SCHEMAS;
@@ -77,6 +78,7 @@ impl<'a> SchemaCalls<'a> {
     ///
     /// # Errors
     /// Also when that cannot be known now.
+    #[boxed]
     pub async fn registry(self, request: &Authorized<()>) -> Result<Arc<Registry>, RegistryError> {
         self.catch_up().await?;
         self.local_registry(request)

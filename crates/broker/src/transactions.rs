@@ -20,6 +20,7 @@ mod watch;
 use std::sync::Arc;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{Stream, TRANSACTIONS_LEVEL};
 use liftbridge_transactions::{
     ChangeName, EndTransaction, Ended, JoinTransaction, ListNames, Name, OpenName, Producer, Serial, TransactionError,
@@ -46,6 +47,7 @@ impl TransactionCalls<'_> {
     }
 
     /// The same. Creates it when the first producer needs it.
+    #[boxed]
     pub async fn make_stream(self) -> Result<Arc<Stream>, TransactionError> {
         self.are_on().then_some(()).ok_or(TransactionError::LevelNotReached)?;
         let definition = definition_of(TRANSACTIONS, self.node.replicas.clock.now());
@@ -63,6 +65,7 @@ impl TransactionCalls<'_> {
     }
 
     /// Gives a name to a process. Aborts the open transaction of the process before.
+    #[boxed]
     pub async fn open(self, request: Authorized<OpenName>) -> Result<Producer, TransactionError> {
         let (client, request) = request.into_parts();
         self.make_stream().await?;
@@ -70,6 +73,7 @@ impl TransactionCalls<'_> {
     }
 
     /// Puts partitions into a transaction before they are written. The caller has checked the right to each.
+    #[boxed]
     pub async fn join(self, request: Authorized<JoinTransaction>) -> Result<Serial, TransactionError> {
         let (client, request) = request.into_parts();
         // A marker would take an offset that the stream's writer counts on.
@@ -81,12 +85,14 @@ impl TransactionCalls<'_> {
     }
 
     /// Ends a transaction. After an error that passes, the same request finds out the decision.
+    #[boxed]
     pub async fn end(self, request: Authorized<EndTransaction>) -> Result<Ended, TransactionError> {
         let (client, request) = request.into_parts();
         self.node.ask_coordinator(partition_of_name(&request.name), EndTransaction { client, ..request }).await
     }
 
     /// Names of one coordinator.
+    #[boxed]
     pub async fn list(self, request: Authorized<ListNames>) -> Result<Vec<Name>, TransactionError> {
         let request = request.into_request();
         if self.stream().is_none() {
@@ -97,6 +103,7 @@ impl TransactionCalls<'_> {
     }
 
     /// Aborts the open transaction of a name, or deletes the name.
+    #[boxed]
     pub async fn change(self, request: Authorized<ChangeName>) -> Result<(), TransactionError> {
         let request = request.into_request();
         self.stream().ok_or(TransactionError::UnknownName)?;

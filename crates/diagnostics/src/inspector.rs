@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use liftbridge_boxed::boxed;
 use liftbridge_broker::Broker;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -37,6 +38,7 @@ impl Inspector {
     }
 
     /// The metrics page. `None` if rendering has failed.
+    #[boxed]
     pub async fn metrics(self: &Arc<Self>, broker: Option<Broker>) -> Option<String> {
         if let Some(broker) = &broker {
             tokio::join!(broker.admin().measure_group_lags(), broker.queues().measure());
@@ -53,11 +55,13 @@ impl Inspector {
     }
 
     /// The log of the last `time`, and the state of the process. `None` if that has failed.
+    #[boxed]
     pub async fn log_and_process(self: &Arc<Self>, time: Duration) -> Option<(String, String)> {
         self.in_turn(&self.rendering, move |it| (it.process.log(time), it.process.process())).await
     }
 
     /// The list of the files, or a line that says why there is none.
+    #[boxed]
     pub async fn files(self: &Arc<Self>) -> String {
         let listed = timeout(LISTING_TIME_MAX, self.in_turn(&self.listing, |it| it.process.files())).await;
         listed.ok().flatten().unwrap_or_else(|| format!("the disk has not listed the files in {LISTING_TIME_MAX:?}\n"))

@@ -7,6 +7,7 @@ use liftbridge_auth::{
     AccessChange, AccessMode, AccessState, Action, Authorized, Explanation, Identity, Member, Resource, Rule, Source,
     Target, UserWrite, Verifiers,
 };
+use liftbridge_boxed::boxed;
 use liftbridge_broker::{Broker, ChangeAccessError};
 use liftbridge_types::{BrokerId, Timestamp};
 use thiserror::Error;
@@ -64,6 +65,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`AccessError`].
+    #[boxed]
     pub async fn change_access(&self, broker: &Broker, change: AccessChange) -> Result<Changed, AccessError> {
         let (call, action) = name_and_right(&change).ok_or(Refusal::NoSuperuser("do what only servers do"))?;
         self.admit_change(&Need::on_cluster(action))?;
@@ -74,6 +76,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`AccessError`].
+    #[boxed]
     pub async fn change_password(&self, broker: &Broker, verifiers: Verifiers) -> Result<Changed, AccessError> {
         if self.identity().source != Source::Agreed {
             return Err(Refusal::Malformed("the password is kept outside the cluster, so change it there").into());
@@ -144,6 +147,7 @@ impl Caller {
     ///
     /// # Errors
     /// When the client is no superuser. That holds in every mode, because a verifier lets its reader guess offline.
+    #[boxed]
     pub async fn export_users(&self) -> Result<Arc<AccessState>, Refusal> {
         self.admit_change(&VIEW)?;
         let refusal = (!self.is_superuser()).then_some(Refusal::NoSuperuser("export verifiers"));

@@ -142,7 +142,7 @@ impl GateSession {
             Some(caller) => caller,
             None => {
                 let login = match credentials {
-                    Some(credentials) => Box::pin(self.check_credentials(credentials)).await?,
+                    Some(credentials) => self.check_credentials(credentials).await?,
                     None => Login::of(self.0.actor.identity.clone()),
                 };
                 self.remember(fingerprint, login, client_id)

@@ -1,6 +1,7 @@
 //! Moves and deletes the positions of a group of either protocol. The command line, HTTP and the console come here.
 
 use liftbridge_auth::Action;
+use liftbridge_boxed::boxed;
 use liftbridge_broker::{
     Broker, CursorName, GroupName, GroupPartition, KafkaMove, MoveKafkaGroup, PartitionMove, SeekError, SeekGroup,
     SeekMode, SetCursor, cursor_for_next,
@@ -40,6 +41,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`SeekRefusal`]. If a coordinator fails, some partitions may have moved, and the request can be repeated.
+    #[boxed]
     pub async fn seek_group(&self, broker: &Broker, request: &SeekGroup) -> Result<Vec<PartitionMove>, SeekRefusal> {
         let question = self.ask(Need::on(Action::DescribeConsumerGroups, &request.group.id))?;
         if !(1..=STREAMS_MAX).contains(&request.streams.len()) {
@@ -68,6 +70,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`SeekRefusal`].
+    #[boxed]
     pub async fn delete_positions(
         &self,
         broker: &Broker,

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use liftbridge_auth::{Action, Authorized};
+use liftbridge_boxed::boxed;
 use liftbridge_broker::{Broker, CursorError, MoveKafkaGroup, SetCursor, cursor_for_next, next_of_cursor};
 use liftbridge_types::group_of_cursor;
 
@@ -176,6 +177,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`Self::change`].
+    #[boxed]
     pub async fn set_cursor(&self, broker: &Broker, set: SetCursor) -> Result<Result<(), CursorError>, Refusal> {
         let carry_out = |request| broker.cursors().set_cursor(request);
         match group_of_cursor(&set.name.cursor) {

@@ -6,6 +6,7 @@ mod tokens;
 
 use liftbridge_audit::{Actor, Class, Event};
 use liftbridge_auth::{AccessState, Identity, Source};
+use liftbridge_boxed::boxed;
 use metrics::counter;
 
 pub use sasl::{SaslStep, ScramRound};
@@ -45,11 +46,13 @@ impl GateSession {
     ///
     /// # Errors
     /// When they are wrong or came without encryption, or a store cannot be reached.
+    #[boxed]
     pub async fn log_in(&self, credentials: &Credentials) -> Result<Login, Refusal> {
         self.check_credentials(credentials).await.map(|login| self.succeed(login))
     }
 
     /// The same, but it records only a failure.
+    #[boxed]
     pub(crate) async fn check_credentials(&self, credentials: &Credentials) -> Result<Login, Refusal> {
         self.check_way(credentials.name())?;
         match credentials {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures_util::future::{BoxFuture, OptionFuture};
 use liftbridge_audit::Actor;
 use liftbridge_auth::{AccessMode, Action, Found, Identity, Limit, Owner, Source, check_name};
+use liftbridge_boxed::boxed;
 use liftbridge_broker::{Broker, GiveQueue, Principal, PutQueueMode, Queue, QueueOwner, QueuePlan};
 use liftbridge_queues::QueueError;
 
@@ -48,6 +49,7 @@ impl Caller {
     ///
     /// # Errors
     /// Also when there is no such user, or it lacks a right for the copies of the queue.
+    #[boxed]
     pub async fn give_queue(&self, broker: &Broker, queue: &str, user: &str) -> Result<Arc<Queue>, QueueRefusal> {
         self.check_first(TO_GIVE)?;
         let queue = broker.queues().find(queue).await?;

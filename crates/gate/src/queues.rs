@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::{Action, Authorized, Limit};
+use liftbridge_boxed::boxed;
 use liftbridge_broker::{
     Broker, DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, Discard, IfGone, PutQueue, Queue,
     QueuePlan, ReadDeadLetters, RemoveQueue, Replay, SeekQueue, SeekTo, TAKE_WAIT_MAX, TakenMessage, UseQueue,
@@ -195,6 +196,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`QueueRefusal`].
+    #[boxed]
     pub async fn find_queue(&self, broker: &Broker, name: &str) -> Result<Arc<Queue>, QueueRefusal> {
         self.check_first(to_join(name))?;
         Ok(broker.queues().find(name).await?)
@@ -213,6 +215,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`QueueRefusal`].
+    #[boxed]
     pub async fn use_queue(&self, broker: &Broker, name: &str) -> Result<Authorized<UseQueue>, QueueRefusal> {
         Ok(self.admit(UseQueue(self.find_queue(broker, name).await?))?)
     }
@@ -221,6 +224,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`QueueRefusal`].
+    #[boxed]
     pub async fn take(&self, broker: &Broker, name: &str, limit: u32, wait: Duration) -> Result<Taken, QueueRefusal> {
         let deadline = Instant::now() + wait.min(TAKE_WAIT_MAX);
         let _slot = self.open_subscription()?;
@@ -247,6 +251,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`QueueRefusal`].
+    #[boxed]
     pub async fn put_queue(
         &self,
         broker: &Broker,
@@ -292,6 +297,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`QueueRefusal`].
+    #[boxed]
     pub async fn remove_queue(&self, broker: &Broker, name: &str) -> Result<(), QueueRefusal> {
         let request = RemoveQueue(self.find_queue(broker, name).await?);
         Ok(self.change(request, |request| broker.queues().remove(request)).await??)
@@ -301,6 +307,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`QueueRefusal`].
+    #[boxed]
     pub async fn seek_queue(&self, broker: &Broker, request: SeekQueue) -> Result<(), QueueRefusal> {
         let queue = Arc::clone(&request.queue);
         self.change(request, |request| broker.queues().seek(request)).await??;
@@ -323,6 +330,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`QueueRefusal`].
+    #[boxed]
     pub async fn describe_queue(&self, broker: &Broker, name: &str) -> Result<DescribedQueue, QueueRefusal> {
         let asked = self.ask(Need::on(Action::DescribeConsumerGroups, name))?;
         Ok(broker.queues().describe(&asked, broker.queues().find(name).await?).await?)
@@ -332,6 +340,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`QueueRefusal`].
+    #[boxed]
     pub async fn dead_letters(
         &self,
         broker: &Broker,
@@ -351,6 +360,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`QueueRefusal`].
+    #[boxed]
     pub async fn discard(&self, broker: &Broker, letters: ReadDeadLetters) -> Result<DeadLetters, QueueRefusal> {
         Ok(self.change(Discard(letters), |request| broker.queues().discard(request)).await??)
     }
@@ -359,6 +369,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`QueueRefusal`].
+    #[boxed]
     pub async fn replay(&self, broker: &Broker, request: Replay) -> Result<DeadLetters, QueueRefusal> {
         let queue = &request.letters.queue;
         if queue.settings().reports {

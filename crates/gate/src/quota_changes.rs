@@ -1,6 +1,7 @@
 //! Sets some limits of a quota and removes others, as the console's form and Kafka's `AlterClientQuotas` ask for.
 
 use liftbridge_auth::{AccessChange, Action, Holder, Limit, Quota};
+use liftbridge_boxed::boxed;
 use liftbridge_broker::{Broker, Classified, ErrorKind};
 
 use crate::administration::{AccessError, Changed};
@@ -21,6 +22,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`AccessError`]. The request can be repeated.
+    #[boxed]
     pub async fn change_quota(
         &self,
         broker: &Broker,

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use liftbridge_auth::{Action, Authorized};
+use liftbridge_boxed::boxed;
 use liftbridge_broker::{Broker, ChangeSchemas, Decoding, Record, SubjectVersions};
 use liftbridge_schemas::confluent::ConfigJson;
 use liftbridge_schemas::{Change as SchemaChange, Code, Entry, Mode, Outcome, Registration, RegistryError, View};
@@ -122,6 +123,7 @@ impl Caller {
     ///
     /// # Errors
     /// When the client may not read that subject, or the registry does not answer.
+    #[boxed]
     pub async fn registry(&self, broker: &Broker, subject: Option<&str>) -> Result<View, RegistryError> {
         let registry = broker.schemas().registry(&self.ask_about(subject)?).await?;
         Ok(View::new(registry, self.may_read_subject()))
@@ -131,6 +133,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`Self::registry`].
+    #[boxed]
     pub async fn registry_with(&self, broker: &Broker, name: &SchemaName) -> Result<View, RegistryError> {
         if name.subject().is_none() {
             let local = View::new(broker.schemas().local_registry(&self.ask_about(None)?)?, self.may_read_subject());
@@ -145,6 +148,7 @@ impl Caller {
     ///
     /// # Errors
     /// Also when it is missing or hidden.
+    #[boxed]
     pub async fn schema(&self, broker: &Broker, name: &SchemaName) -> Result<RegisteredSchema, RegistryError> {
         if !broker.schemas().is_outside() {
             return self.registry_with(broker, name).await?.registered(name);
@@ -161,6 +165,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`Self::registry`].
+    #[boxed]
     pub async fn subjects(&self, broker: &Broker, after: &str) -> Result<Vec<SubjectVersions>, RegistryError> {
         broker.schemas().subjects(&self.ask_about(None)?, after, self.may_read_subject()).await
     }
@@ -169,6 +174,7 @@ impl Caller {
     ///
     /// # Errors
     /// Also when the schema is invalid.
+    #[boxed]
     pub async fn conflicts(
         &self,
         broker: &Broker,
@@ -183,6 +189,7 @@ impl Caller {
     ///
     /// # Errors
     /// When the client lacks a right, or the registry refuses.
+    #[boxed]
     pub async fn change_schemas(&self, broker: &Broker, change: SchemaChange) -> Result<Outcome, RegistryError> {
         let request =
             ChangeSchemas { change, only_managers_register: broker.schemas().config().only_managers_register };
@@ -193,6 +200,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`Self::change_schemas`].
+    #[boxed]
     pub async fn register(&self, broker: &Broker, asked: Registration) -> Result<Entry, RegistryError> {
         match self.change_schemas(broker, SchemaChange::Register(Box::new(asked))).await? {
             Outcome::Registered(entry) => Ok(entry),
@@ -201,6 +209,7 @@ impl Caller {
     }
 
     /// The schemas for the first of some messages that the client has read.
+    #[boxed]
     pub async fn decoding(&self, broker: &Broker, stream: &str, records: &Arc<[Record]>) -> Decoding {
         let request = Authorized::by_gate((), self.owner());
         broker.schemas().decoding(&request, stream, records, self.may_read_subject()).await

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use liftbridge_audit::{Class, Event};
 use liftbridge_auth::{AccessChange, AccessMode, Authorized, Password, Verifiers};
+use liftbridge_boxed::boxed;
 use liftbridge_broker::ChangeAccessError;
 
 use crate::audit_stream::copy_to_stream;
@@ -16,6 +17,7 @@ impl Gate {
     ///
     /// # Errors
     /// When the cluster does not agree on that.
+    #[boxed]
     pub async fn found(&self, user: Option<(&str, &Password)>) -> Result<(), ChangeAccessError> {
         let config = &self.0.config;
         let is_wanted = config.is_required || user.is_some();
@@ -39,6 +41,7 @@ impl Gate {
     }
 
     /// Runs until it is dropped. `copies_audit` says whether the audit log is copied to its stream.
+    #[boxed]
     pub async fn run_upkeep(self, copies_audit: bool) {
         let copying = async {
             if let (Ok(broker), Some(audit)) = (self.0.broker(), self.0.audit().filter(|_| copies_audit)) {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use liftbridge_auth::{
     AccessChange, AccessRejection, Action, Password, RejectionKind, ScramHash, UserWrite, Verifier, Verifiers,
 };
+use liftbridge_boxed::boxed;
 use liftbridge_broker::{Broker, ChangeAccessError};
 
 use crate::administration::{AccessError, Changed};
@@ -20,6 +21,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`AccessError`].
+    #[boxed]
     pub async fn put_password(
         &self,
         broker: &Broker,
@@ -42,6 +44,7 @@ impl Caller {
     ///
     /// # Errors
     /// See [`AccessError`].
+    #[boxed]
     pub async fn put_verifier(
         &self,
         broker: &Broker,

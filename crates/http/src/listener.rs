@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use liftbridge_boxed::boxed;
 use liftbridge_broker::Broker;
 use liftbridge_diagnostics::Inspector;
 use liftbridge_gate::{Gate, Protocol};
@@ -70,6 +71,7 @@ impl HttpListener {
     ///
     /// # Errors
     /// When the server cannot listen on the address.
+    #[boxed]
     pub async fn bind(config: HttpConfig, lifetime: &Lifetime) -> Result<Self, BindError> {
         let listener = config.listen("http").await?;
         let HttpConfig { tls, message_bytes_max, inspector, are_metrics_open, gate, .. } = config;
@@ -99,6 +101,7 @@ impl HttpListener {
     ///
     /// # Errors
     /// When the server cannot listen on the address.
+    #[boxed]
     pub async fn bind_registry(config: HttpConfig, lifetime: &Lifetime) -> Result<Self, BindError> {
         let listener = config.listen("schemas").await?;
         let bound = Self { address: listener.address(), backend: Arc::default() };

@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use liftbridge_boxed::boxed;
 use liftbridge_broker::{AdvertiseError, Broker};
 use liftbridge_gate::{ConnectionInfo, Gate, Protocol, Transport};
 use liftbridge_listener_core::{CurrentTls, accept_tls, client_certificate};
@@ -57,6 +58,7 @@ impl KafkaListener {
     ///
     /// # Errors
     /// When an address is in use, or not one of this machine.
+    #[boxed]
     pub async fn bind(mut config: KafkaConfig, tls: Option<CurrentTls>) -> Result<Self, BindError> {
         let (mut sockets, mut addresses) = (Vec::new(), Vec::new());
         for listener in &mut config.listeners {
@@ -93,6 +95,7 @@ impl KafkaListener {
 
     /// Tells the cluster of the listeners, and then serves clients. Returns when it serves, or when the cluster takes
     /// too long. In the second case it goes on trying.
+    #[boxed]
     pub async fn serve(&mut self, broker: &Broker, gate: Gate) {
         let context = Arc::new(Context {
             topic_ids: TopicIds::new(broker),

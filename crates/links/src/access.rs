@@ -9,6 +9,7 @@ use std::sync::Arc;
 use futures_util::future::try_join;
 use liftbridge_access_wire::Wire;
 use liftbridge_auth::{AccessLists, AccessMode, Action, Resource, Rule, Source, Target, shell_word};
+use liftbridge_boxed::boxed;
 use liftbridge_broker::{LinkError, LinkRefusal};
 use liftbridge_client::{Asked, CallError};
 use liftbridge_gate::stream_of;
@@ -65,6 +66,7 @@ impl Links {
     ///
     /// # Errors
     /// When the source does not answer, or does not show its rules to the link.
+    #[boxed]
     pub async fn rules(&self, link: &str) -> Result<LinkRulesResponse, LinkError> {
         let link = self.link(link)?;
         let streams = self.streams_copied_by(&link);

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join, join_all};
+use liftbridge_boxed::boxed;
 use liftbridge_broker::{FailoverReadiness, LinkError};
 use liftbridge_gate::Caller;
 use liftbridge_proto::v1::{CheckLinksRequest, CheckLinksResponse, CheckedLink, LinkReadiness, LinkedStreamStatus};
@@ -57,6 +58,7 @@ impl Links {
     ///
     /// # Errors
     /// When there is no such link.
+    #[boxed]
     pub async fn check(&self, caller: &Caller, request: CheckLinksRequest) -> Result<CheckLinksResponse, LinkError> {
         self.check_ready()?;
         let links = if request.link.is_empty() { self.links() } else { vec![self.link(&request.link)?] };

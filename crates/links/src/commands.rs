@@ -1,5 +1,6 @@
 //! What operators ask of links.
 
+use liftbridge_boxed::boxed;
 use liftbridge_broker::{LinkError, LinkRefusal};
 use liftbridge_proto::v1::change_link_request::Change;
 use liftbridge_proto::v1::failover_terms::Kind;
@@ -48,6 +49,7 @@ impl Links {
     ///
     /// # Errors
     /// When it is refused. If it has done a part of its work, the error says what is left.
+    #[boxed]
     pub async fn change(&self, request: ChangeLinkRequest) -> Result<ChangeLinkResponse, LinkError> {
         self.check_ready()?;
         let ChangeLinkRequest { name, is_trial, change } = request;

@@ -7,6 +7,7 @@ mod replays;
 use std::collections::{BTreeMap, BTreeSet};
 
 use liftbridge_auth::Action;
+use liftbridge_boxed::boxed;
 use liftbridge_broker::{LinkError, LinkRefusal, own_streams_of};
 use liftbridge_gate::{Caller, Need};
 use liftbridge_metadata_raft::encode_settings;
@@ -34,6 +35,7 @@ impl Links {
     ///
     /// # Errors
     /// When this cluster cannot be a source yet.
+    #[boxed]
     pub async fn describe(
         &self,
         caller: &Caller,
@@ -164,6 +166,7 @@ impl Links {
     ///
     /// # Errors
     /// When the request does not hold.
+    #[boxed]
     pub async fn demote(&self, request: DemoteRequest) -> Result<u64, LinkError> {
         self.check_ready()?;
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use liftbridge_boxed::boxed;
 use liftbridge_broker::{DegradedLink, FailoverReadiness, LinkService, MirroredStream};
 use liftbridge_client::status_from_wire;
 use liftbridge_metadata_raft::CataloguedStream;
@@ -397,6 +398,7 @@ impl LinkService for Links {
 
 impl Links {
     /// How the linked streams of the cluster are doing, with remedies.
+    #[boxed]
     pub async fn status(&self) -> Vec<LinkedStreamStatus> {
         self.rows().await.into_iter().filter(|row| !row.state.is_empty()).map(with_remedy).collect()
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use liftbridge_boxed::boxed;
 use liftbridge_broker::LinkError;
 use liftbridge_proto::v1::StoredSource;
 use liftbridge_proto::v1::stored_stream::Handover;
@@ -61,6 +62,7 @@ type Controllers = BTreeMap<String, Task<Arc<Link>>>;
 
 impl Links {
     /// Copies until it is dropped, or the broker stops.
+    #[boxed]
     pub async fn run(self: Arc<Self>) {
         let _checks = AbortOnDropHandle::new(tokio::spawn(Box::pin(Arc::clone(&self).watch_readiness())));
         let mut fetchers = Fetchers::new();

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use liftbridge_boxed::boxed;
 use liftbridge_broker::Broker;
 use liftbridge_gate::{ConnectionInfo, Gate, GateSession, Protocol, Transport};
 use liftbridge_listener_core::{CurrentTls, accept_tls, client_certificate};
@@ -79,6 +80,7 @@ impl MqttListener {
     ///
     /// # Errors
     /// When the address is in use, or not one of this machine.
+    #[boxed]
     pub async fn bind(config: MqttConfig, tls: Option<CurrentTls>) -> Result<Self, BindError> {
         let failed = |error| BindError { address: config.address.clone(), error };
         let socket = TcpListener::bind((config.address.host.as_str(), config.address.port)).await.map_err(failed)?;

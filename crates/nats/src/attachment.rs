@@ -47,6 +47,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_nats::Client;
+use liftbridge_boxed::boxed;
 use liftbridge_broker::Broker;
 use tokio::task::JoinSet;
 
@@ -85,6 +86,7 @@ impl Attachment {
     ///
     /// # Errors
     /// See [`AttachError`].
+    #[boxed]
     pub async fn start(
         config: &AttachmentConfig,
         broker: &Broker,

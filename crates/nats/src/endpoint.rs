@@ -40,6 +40,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use liftbridge_boxed::boxed;
 use liftbridge_gate::{Gate, Protocol};
 use thiserror::Error;
 use tokio::net::TcpListener;
@@ -99,6 +100,7 @@ impl Endpoint {
     ///
     /// # Errors
     /// When the endpoint cannot listen on the address.
+    #[boxed]
     pub async fn bind(config: EndpointConfig, gate: Gate) -> Result<Self, EndpointError> {
         let failed = |error| EndpointError { address: config.address.clone(), error };
         let listener = TcpListener::bind(&config.address).await.map_err(failed)?;

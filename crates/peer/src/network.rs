@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use liftbridge_boxed::boxed;
 use liftbridge_broker::{PeerFrames, Peers};
 use liftbridge_listener::{BindError, HttpFlavor, Lifetime, Listener, ListenerConfig};
 use liftbridge_pool::{ConnectionLimiter, Purpose};
@@ -56,6 +57,7 @@ impl PeerNetwork {
     ///
     /// # Errors
     /// When the server cannot listen on the address.
+    #[boxed]
     pub async fn bind(config: PeerConfig) -> Result<Self, BindError> {
         let listener_config = ListenerConfig {
             name: "peer",

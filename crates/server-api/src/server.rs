@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use liftbridge_boxed::boxed;
 use liftbridge_broker::Broker;
 use liftbridge_diagnostics::Inspector;
 use liftbridge_gate::{Gate, Protocol};
@@ -53,6 +54,7 @@ impl Server {
     ///
     /// # Errors
     /// When the server cannot listen on an address.
+    #[boxed]
     pub async fn bind(config: ServerConfig) -> Result<Self, BindError> {
         let grpc_config = ListenerConfig {
             name: "grpc",
@@ -79,6 +81,7 @@ impl Server {
 
     /// Starts to answer the API's calls for this broker. If the broker is not ready yet, the health service says so.
     /// Call this again when the broker is ready.
+    #[boxed]
     pub async fn serve(&mut self, broker: &Broker) {
         let grpc = match self.grpc.take() {
             Some(grpc) => grpc,

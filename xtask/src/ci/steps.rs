@@ -15,6 +15,7 @@ use crate::{
 
 // A step names some of these groups. It joins the quick tier if a changed path begins with one of their prefixes.
 const STORAGE: &[&str] = &[
+    "crates/boxed/",
     "crates/types/",
     "crates/commitlog/",
     "crates/replication/",

@@ -23,6 +23,7 @@ pub(super) const LAYERS: &[Layer] = &[
     },
     // Each commit compiles its users again, so only the crates at the top may use it.
     Layer { name: "liftbridge-version", may_use: MayUse::Only(&[]), never: &[] },
+    Layer { name: "liftbridge-boxed", may_use: MayUse::Only(&[]), never: &[] },
     Layer { name: "liftbridge-errors", may_use: MayUse::Only(&["liftbridge-types"]), never: &["tokio", "tonic"] },
     Layer { name: "liftbridge-subject-tree", may_use: MayUse::Only(&[]), never: &["tokio"] },
     Layer { name: "liftbridge-proto", may_use: MayUse::Only(&[]), never: &["axum"] },
@@ -54,7 +55,7 @@ pub(super) const LAYERS: &[Layer] = &[
     },
     Layer {
         name: "liftbridge-pool",
-        may_use: MayUse::Only(&["liftbridge-auth"]),
+        may_use: MayUse::Only(&["liftbridge-boxed", "liftbridge-auth"]),
         never: &["tonic", "prost", "axum", "hyper", "raft"],
     },
     Layer {
@@ -202,6 +203,7 @@ pub(super) const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-broker",
         may_use: MayUse::Only(&[
+            "liftbridge-boxed",
             "liftbridge-mqtt-state",
             "liftbridge-queues",
             "liftbridge-transactions",
@@ -222,6 +224,7 @@ pub(super) const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-gate",
         may_use: MayUse::Only(&[
+            "liftbridge-boxed",
             "liftbridge-queues",
             "liftbridge-transactions",
             "liftbridge-pool",
@@ -238,6 +241,7 @@ pub(super) const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-nats",
         may_use: MayUse::Only(&[
+            "liftbridge-boxed",
             "liftbridge-listener-core",
             "liftbridge-subject-tree",
             "liftbridge-pool",
@@ -253,6 +257,7 @@ pub(super) const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-kafka",
         may_use: MayUse::Only(&[
+            "liftbridge-boxed",
             "liftbridge-listener-core",
             "liftbridge-queues",
             "liftbridge-transactions",
@@ -270,6 +275,7 @@ pub(super) const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-mqtt",
         may_use: MayUse::Only(&[
+            "liftbridge-boxed",
             "liftbridge-listener-core",
             "liftbridge-types",
             "liftbridge-auth",
@@ -307,12 +313,13 @@ pub(super) const LAYERS: &[Layer] = &[
     },
     Layer {
         name: "liftbridge-diagnostics",
-        may_use: MayUse::Only(&["liftbridge-broker", "liftbridge-types"]),
+        may_use: MayUse::Only(&["liftbridge-boxed", "liftbridge-broker", "liftbridge-types"]),
         never: &["tonic", "prost", "axum", "hyper", "raft"],
     },
     Layer {
         name: "liftbridge-peer",
         may_use: MayUse::Only(&[
+            "liftbridge-boxed",
             "liftbridge-listener-core",
             "liftbridge-mqtt-state",
             "liftbridge-queues",
@@ -330,6 +337,7 @@ pub(super) const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-http",
         may_use: MayUse::Only(&[
+            "liftbridge-boxed",
             "liftbridge-queues",
             "liftbridge-transactions",
             "liftbridge-auth",
@@ -362,6 +370,7 @@ pub(super) const LAYERS: &[Layer] = &[
         name: "liftbridge-links",
         // A link is a client of another cluster.
         may_use: MayUse::Only(&[
+            "liftbridge-boxed",
             "liftbridge-types",
             "liftbridge-proto",
             // The strays of the registry travel as versions of subjects.
@@ -381,6 +390,7 @@ pub(super) const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-server-api",
         may_use: MayUse::Only(&[
+            "liftbridge-boxed",
             "liftbridge-queues",
             "liftbridge-transactions",
             "liftbridge-access-wire",

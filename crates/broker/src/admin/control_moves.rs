@@ -3,6 +3,7 @@
 use std::num::NonZero;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft as metadata;
 use liftbridge_metadata_raft::{BALANCING_LEVEL, Balancing, ClusterState, Command, MoveSelection};
 use liftbridge_types::BrokerId;
@@ -60,6 +61,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// See [`MoveReplicasError`].
+    #[boxed]
     pub async fn cancel_moves(self, request: Authorized<CancelMoves>) -> Result<Vec<ReplicaMove>, MoveReplicasError> {
         self.broker.check_level(BALANCING_LEVEL).map_err(MoveReplicasError::Level)?;
         let selection = match request.into_request() {
@@ -91,6 +93,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// See [`OperationError`].
+    #[boxed]
     pub async fn set_balancing(self, request: Authorized<SetBalancing>) -> Result<Balancing, OperationError> {
         let SetBalancing { is_on, bytes_per_second, moves_per_server } = request.into_request();
         if let Some(count) = moves_per_server.filter(|count| !(1..=MOVES_PER_SERVER_MAX).contains(count)) {

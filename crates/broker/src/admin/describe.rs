@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft as metadata;
 use liftbridge_metadata_raft::{ChangeTimes, Partition as AgreedPartition, Stream};
 use liftbridge_partition::{EventTimes, PartitionStatus, RunState};
@@ -60,6 +61,7 @@ impl AdminCalls<'_> {
     /// # Errors
     /// Fails if the partition does not exist, or if this broker does not lead it at the moment. No broker counts as
     /// the leader of a paused partition.
+    #[boxed]
     pub async fn describe_partition(
         self,
         _request: &Authorized<()>,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft as metadata;
 use liftbridge_metadata_raft::{Command, Node as MetadataNode, Rejection, Stream};
 use liftbridge_partition::MetadataUnavailable;
@@ -61,6 +62,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// See [`RemoveMemberError`].
+    #[boxed]
     pub async fn remove_member(self, request: Authorized<RemoveMember>) -> Result<(), RemoveMemberError> {
         let RemoveMember { id, forced } = request.into_request();
         if !self.node.member.lifecycle.is_running() {

@@ -2,6 +2,7 @@
 //! decides; this file translates its refusals.
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{Command, ElectUnclean, Rejection};
 use liftbridge_types::BrokerId;
 
@@ -15,6 +16,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// See [`ElectLeaderError`].
+    #[boxed]
     pub async fn elect_leader(self, request: Authorized<ElectLeader>) -> Result<Option<BrokerId>, ElectLeaderError> {
         let ElectLeader { stream, partition, leader } = request.into_request();
         let (name, agreed) = self.broker.agreed_partition(&stream, partition).ok_or(ElectLeaderError::NotFound)?;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{Partition as AgreedPartition, Stream};
 use liftbridge_partition::{Partition, PartitionStatus, RunState};
 use liftbridge_replication::{Explanation, Wait};
@@ -27,6 +28,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// Fails if the partition does not exist. Also fails if another broker leads it, unless `agreed_only` is set.
+    #[boxed]
     pub async fn explain_partition(
         self,
         _request: &Authorized<()>,

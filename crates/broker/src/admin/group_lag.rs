@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_groups::kafka::KafkaGroup;
 use liftbridge_groups::view::{GroupView, MemberView};
 use liftbridge_types::{BrokerId, Offset, PartitionId, StreamId};
@@ -64,6 +65,7 @@ struct Found {
 impl AdminCalls<'_> {
     /// Measures the lag of the groups whose positions are kept here, for the next [`Self::show_metrics`]. If a leader
     /// does not answer, the last known end counts.
+    #[boxed]
     pub async fn measure_group_lags(self) {
         let mut histories = self.node.histories.ends.lock().await;
         let now = self.node.replicas.clock.elapsed();

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_groups::cursors::GroupPartition;
 use liftbridge_groups::kafka::{KAFKA_GROUP_BYTES_MAX, KafkaGroupsError};
 use liftbridge_metadata_raft::REPAIRS_LEVEL;
@@ -59,11 +60,12 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// When there is no such stream.
+    #[boxed]
     pub async fn lags_at(
         self,
         _request: &Authorized<()>,
         stream: &str,
-        position_in: impl Fn(PartitionId) -> Option<Offset>,
+        position_in: &(dyn Fn(PartitionId) -> Option<Offset> + Sync),
     ) -> Result<Vec<PartitionLag>, SeekError> {
         let reading = self.broker.reading();
         let agreed = reading.stream_named(stream).await?;
@@ -84,6 +86,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// See [`SeekError`].
+    #[boxed]
     pub async fn plan_group_seek(
         self,
         question: &Authorized<()>,

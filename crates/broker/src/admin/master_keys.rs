@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::metadata_keys_in_use;
 use liftbridge_partition::{ChangeKeys, classes};
 use liftbridge_types::BrokerId;
@@ -59,6 +60,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// See [`ChangeKeysError`].
+    #[boxed]
     pub async fn master_keys(self, request: Authorized<ChangeKeys>) -> Result<KeysReport, ChangeKeysError> {
         if !self.node.member.has_opened() {
             return Err(ChangeKeysError::NotOpen);

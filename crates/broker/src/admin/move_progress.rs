@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{MoveReason, MoveStage, PartitionSizes};
 use liftbridge_partition::RunState;
 use liftbridge_types::{BrokerId, PartitionId, StreamId, StreamName};
@@ -73,6 +74,7 @@ pub struct MoveProgress {
 
 impl AdminCalls<'_> {
     /// The moves that run or are queued. The caller must leave out what its client may not see.
+    #[boxed]
     pub async fn list_moves(self, _request: &Authorized<()>) -> MovesReport {
         let metadata = &self.node.member.metadata;
         let moves = run_long_work(|| agreed_moves(&metadata.state()));

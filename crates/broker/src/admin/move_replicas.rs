@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft as metadata;
 use liftbridge_metadata_raft::{
     ClusterEvent, ClusterState, Command, DrainBroker, Goal, LogIndex, MOVES_MAX, Move, MoveOrigin, MoveReason,
@@ -69,6 +70,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// See [`MoveReplicasError`].
+    #[boxed]
     pub async fn move_replicas(self, request: Authorized<MoveReplicas>) -> Result<Vec<ReplicaMove>, MoveReplicasError> {
         let MoveReplicas { change, is_dry_run } = request.into_request();
         let command = self.command_for(change)?;

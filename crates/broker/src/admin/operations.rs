@@ -1,6 +1,7 @@
 //! Maintenance of servers, and the end of an upgrade.
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft as metadata;
 use liftbridge_metadata_raft::{BrokerLife, ClusterState, Command, OPERATIONS_LEVEL, Rejection};
 use liftbridge_partition::{MetadataUnavailable, classes};
@@ -158,6 +159,7 @@ impl DescribedServers {
 
 impl AdminCalls<'_> {
     /// Asks every server for its release.
+    #[boxed]
     pub async fn describe_servers(self, request: &Authorized<()>) -> DescribedServers {
         let reports = self.survey(request, ReportTopic::Server).await;
         DescribedServers::new(&self.node.member.metadata.state(), &reports)
@@ -167,6 +169,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// See [`OperationError`].
+    #[boxed]
     pub async fn finalize_upgrade(
         self,
         _request: Authorized<FinalizeUpgrade>,
@@ -199,6 +202,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// See [`OperationError`].
+    #[boxed]
     pub async fn set_maintenance(self, request: Authorized<SetMaintenance>) -> Result<(), OperationError> {
         let SetMaintenance { server, is_on } = request.into_request();
         let id = BrokerId::new(&server).map_err(|_| OperationError::NoServer)?;

@@ -2,6 +2,7 @@
 //! leadership, see `follow/handover.rs`.
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft as metadata;
 use liftbridge_metadata_raft::{Command, Rejection};
 
@@ -16,6 +17,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// See [`PreferLeaderError`].
+    #[boxed]
     pub async fn prefer_leader(self, request: Authorized<PreferLeader>) -> Result<(), PreferLeaderError> {
         let PreferLeader { stream, partition, leader } = request.into_request();
         let (partition, agreed) =

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use liftbridge_auth::{Authorized, Owner, check_name};
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{ChosenNames, Command, NamedProducer, OWNERS_LEVEL, ReleaseProducerNames};
 use liftbridge_partition::ProducerMemoryUse;
 use liftbridge_types::ProducerName;
@@ -56,6 +57,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// See [`OperationError`].
+    #[boxed]
     pub async fn release_producer_names(self, request: Authorized<ReleaseNames>) -> Result<u32, OperationError> {
         let release = request.into_request().checked().map_err(OperationError::Invalid)?;
         self.broker.check_level(OWNERS_LEVEL)?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::FEATURE_LEVEL;
 use liftbridge_partition::TrafficCounts;
 use liftbridge_types::{BrokerId, StreamId};
@@ -29,6 +30,7 @@ pub type Reported = Result<Option<Box<ServerReport>>, PeerError>;
 impl AdminCalls<'_> {
     /// The report of each registered server, by id. A server that the cluster does not hear from is asked only for
     /// its state, because it leads nothing. The caller must leave out what its client may not see.
+    #[boxed]
     pub async fn survey(self, _request: &Authorized<()>, topic: ReportTopic) -> Vec<(BrokerId, Reported)> {
         let (member, asks_all) = (&self.node.member, topic == ReportTopic::Server);
         let ids: Vec<BrokerId> = {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_types::StreamName;
 
 use crate::broker::AdminCalls;
@@ -28,6 +29,7 @@ impl StreamSize {
 impl AdminCalls<'_> {
     /// The sizes of the streams whose partitions could all be counted. The caller must leave out what its client may
     /// not see.
+    #[boxed]
     pub async fn stream_sizes(self, request: &Authorized<()>) -> BTreeMap<StreamName, StreamSize> {
         let surveyed = self.survey(request, ReportTopic::Streams).await;
         let mut answering = BTreeSet::new();

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_commitlog::kafka_time;
 use liftbridge_coordinator::Millis;
 use liftbridge_transactions::{
@@ -37,6 +38,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// When a coordinator does not answer.
+    #[boxed]
     pub async fn list_transactions(self, request: &Authorized<ListNames>) -> Result<Vec<Name>, TransactionError> {
         let request = request.request();
         let only = request.name.as_deref().map(partition_of_name).or(request.id.map(partition_of_id));
@@ -61,6 +63,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// When this server does not lead such a partition.
+    #[boxed]
     pub async fn holding_transactions(
         self,
         names: &Authorized<ListNames>,

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use liftbridge_auth::{Authorized, Owner};
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft as metadata;
 use liftbridge_metadata_raft::{Command, Rejection};
 use liftbridge_partition::{Partition, StartPosition};
@@ -25,6 +26,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// See [`TrimError`].
+    #[boxed]
     pub async fn trim_partition(self, request: Authorized<TrimPartition>) -> Result<Offset, TrimError> {
         let (client, TrimPartition { stream, partition, before }) = request.into_parts();
         if self.broker.is_servers_stream(&stream) {

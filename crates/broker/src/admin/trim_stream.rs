@@ -2,6 +2,7 @@
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{Command, PartitionName, Rejection, TrimPartition};
 use liftbridge_types::LogPosition;
 
@@ -20,6 +21,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// See [`TrimStreamError`].
+    #[boxed]
     pub async fn trim_stream(self, request: Authorized<TrimStream>) -> Result<Vec<PartitionMove>, TrimStreamError> {
         let TrimStream { name, partition, before } = request.into_request();
         if self.broker.is_servers_stream(&name) {

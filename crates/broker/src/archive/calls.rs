@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{ARCHIVE_ITEMS_MAX, ARCHIVE_LEVEL, Catalogue};
 use liftbridge_tiered_storage::{ArchiveError, Folder, Pin, Swept, Verified, is_legal_backup_name, is_restore_pin};
 use liftbridge_types::internal_streams::SCHEMAS;
@@ -83,6 +84,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// When a server could not upload everything.
+    #[boxed]
     pub async fn upload_now(self, _request: Authorized<ChangeArchive>) -> Result<(), ArchiveCallError> {
         self.node.own_folder().await?;
         let Checkpoint { catalogue, gap, .. } = self.node.complete_round(false).await?;
@@ -94,6 +96,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// When the store fails.
+    #[boxed]
     pub async fn sweep_archive(self, _request: Authorized<ChangeArchive>) -> Result<Swept, ArchiveCallError> {
         self.node.own_folder().await?;
         let catalogue = self.node.run_round(false, Vec::new(), ROUND_TIMEOUT).await?.catalogue;
@@ -105,6 +108,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[boxed]
     pub async fn verify_archive(self, _request: &Authorized<()>, reads: bool) -> Result<Verified, ArchiveCallError> {
         if self.node.member.metadata.state().archive().locations.is_empty() {
             self.node.own_folder().await?;
@@ -116,6 +120,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// When the name is taken, or a server could not upload everything. Then there is no backup.
+    #[boxed]
     pub async fn create_backup(
         self,
         _request: Authorized<ChangeArchive>,
@@ -152,6 +157,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[boxed]
     pub async fn list_backups(self, _request: &Authorized<()>) -> Result<Vec<Backup>, ArchiveCallError> {
         let (folder, mut backups) = (self.node.own_folder().await?, Vec::new());
         folder.check_marker().await?;
@@ -178,6 +184,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// When there is none with this name, or the store refuses.
+    #[boxed]
     pub async fn delete_backup(self, _request: Authorized<ChangeArchive>, name: &str) -> Result<(), ArchiveCallError> {
         let folder = self.node.own_folder().await?;
         folder.check_open().await?;

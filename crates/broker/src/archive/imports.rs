@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_commitlog::Batch;
 use liftbridge_metadata_raft::{self as metadata, ARCHIVE_LEVEL, Command, PartitionName, ReplicaCount, TrimPartition};
 use liftbridge_types::{Offset, PartitionId, StreamName, Timestamp};
@@ -46,6 +47,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// When the stream exists and is not being imported, or cannot be created.
+    #[boxed]
     pub async fn begin_import(self, request: Authorized<BeginImport>) -> Result<Vec<String>, ArchiveCallError> {
         let BeginImport { stream, oldest_time } = request.into_request();
         let CreateStream { name, subject, group, partitions, replication_factor, overrides } = stream;
@@ -76,6 +78,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// When another server leads it, or the batches do not continue it.
+    #[boxed]
     pub async fn import_batches(self, request: Authorized<ImportBatches>) -> Result<Offset, ArchiveCallError> {
         let ImportBatches { stream, partition, batches: mut rest, start } = request.into_request();
         let not_led = || ArchiveCallError::Unavailable("this server does not lead the partition".to_owned());
@@ -115,6 +118,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// When it is not being imported.
+    #[boxed]
     pub async fn finish_import(
         self,
         _request: Authorized<ChangeArchive>,

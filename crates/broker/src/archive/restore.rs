@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{ARCHIVE_LEVEL, CataloguedStream, Command, DeleteStream, SetReadonly};
 use liftbridge_types::{StreamId, Timestamp};
 use tokio::time::Instant;
@@ -105,6 +106,7 @@ impl AdminCalls<'_> {
     ///
     /// # Errors
     /// When the archive cannot be read, one of the streams exists, or a checked one would lack its schemas.
+    #[boxed]
     pub async fn restore(self, request: Authorized<Restore>) -> Result<Restored, ArchiveCallError> {
         let (request, node) = (request.into_request(), Arc::clone(self.node));
         self.broker.check_level(ARCHIVE_LEVEL)?;

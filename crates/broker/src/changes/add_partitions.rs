@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft as metadata;
 use liftbridge_metadata_raft::{Command, KAFKA_LEVEL, Rejection};
 use liftbridge_types::StreamName;
@@ -23,6 +24,7 @@ impl StreamCalls<'_> {
     }
 
     /// Waits a moment for a stream that is not known here. A client may just have created it on another server.
+    #[boxed]
     pub async fn hear_of_stream(self, name: &str) {
         self.node.replicas.hear_of_stream(name).await;
     }
@@ -38,6 +40,7 @@ impl StreamCalls<'_> {
     ///
     /// # Errors
     /// See [`AddPartitionsError`].
+    #[boxed]
     pub async fn add_partitions(self, request: Authorized<AddPartitions>) -> Result<(), AddPartitionsError> {
         let AddPartitions { name, partitions, stream_id, .. } = request.into_request();
         if self.broker.is_servers_stream(&name) {

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_commitlog::InvalidMasterKey;
 use liftbridge_metadata_raft as metadata;
 use liftbridge_metadata_raft::{Command, PARTITIONS_PER_STREAM_MAX, Rejection, ReplicaCount};
@@ -21,6 +22,7 @@ impl StreamCalls<'_> {
     ///
     /// # Errors
     /// See [`CreateStreamError`].
+    #[boxed]
     pub async fn create_stream(self, request: Authorized<CreateStream>) -> Result<(), CreateStreamError> {
         let CreateStream { name, subject, group, partitions, replication_factor, overrides } = request.into_request();
         if is_reserved(name.as_str()) {
@@ -58,6 +60,7 @@ impl StreamCalls<'_> {
     ///
     /// # Errors
     /// See [`ChangeStreamError`].
+    #[boxed]
     pub async fn delete_stream(self, request: Authorized<DeleteStream>) -> Result<(), ChangeStreamError> {
         let DeleteStream { name } = request.into_request();
         if self.broker.is_servers_stream(&name) {
@@ -72,6 +75,7 @@ impl StreamCalls<'_> {
     ///
     /// # Errors
     /// See [`ChangeStreamError`].
+    #[boxed]
     pub async fn alter_stream(self, request: Authorized<AlterStream>) -> Result<(), ChangeStreamError> {
         let AlterStream { name, changes, unset } = request.into_request();
         if self.broker.is_servers_stream(&name) {
@@ -109,6 +113,7 @@ impl StreamCalls<'_> {
     ///
     /// # Errors
     /// See [`ChangeStreamError`].
+    #[boxed]
     pub async fn pause_stream(self, request: Authorized<PauseStream>) -> Result<(), ChangeStreamError> {
         let PauseStream { name, partitions, resume_all } = request.into_request();
         if was_free(&name) && self.broker.agreed(&name).is_some() && self.broker.is_servers_stream(&name) {
@@ -123,6 +128,7 @@ impl StreamCalls<'_> {
     ///
     /// # Errors
     /// See [`ChangeStreamError`].
+    #[boxed]
     pub async fn set_stream_readonly(self, request: Authorized<SetStreamReadonly>) -> Result<(), ChangeStreamError> {
         let SetStreamReadonly { name, partitions, readonly } = request.into_request();
         if readonly && self.broker.is_servers_stream(&name) {

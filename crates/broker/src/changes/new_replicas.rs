@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{ClusterState, Command, Partition, Rejection};
 use liftbridge_types::StreamName;
 use tokio::time::{Instant, timeout_at};
@@ -19,6 +20,7 @@ pub const REPLICAS_DEFAULT: u32 = 3;
 impl StreamCalls<'_> {
     /// The replicas of a stream whose creator names no number: `wanted`, or one on every server of a smaller cluster.
     /// Servers that are down or just joining count, so a bad moment does not cost a stream its replicas for good.
+    #[boxed]
     pub async fn default_replicas(self, wanted: u32) -> u32 {
         let has_all = |state: &ClusterState| {
             state.brokers().count() >= wanted || state.brokers().iter().len() >= state.nodes().iter().len()

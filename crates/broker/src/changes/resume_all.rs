@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{Command, ResumeStream};
 
 use crate::broker::StreamCalls;
@@ -19,9 +20,13 @@ impl StreamCalls<'_> {
     /// Resumes all paused partitions of a stream if that is due. Waits only for a moment: a cluster without a
     /// controller cannot resume partitions, but can still store messages in those that are open.
     pub(crate) async fn resume_all(self, stream: &Arc<LocalStream>) {
-        if !stream.resume_all.is_due() || !stream.resume_all.take() {
-            return;
+        if stream.resume_all.is_due() && stream.resume_all.take() {
+            self.resume_all_now(stream).await;
         }
+    }
+
+    #[boxed]
+    async fn resume_all_now(self, stream: &Arc<LocalStream>) {
         let (broker, stream) = (self.broker.clone(), Arc::clone(stream));
         // A task, because the publisher may stop waiting before it is done.
         let resuming = tokio::spawn(async move {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{
     CallReply, Command, LogIndex, Metadata, PROPOSALS_WAITING_MAX, ProposalOutcome, ProposalReply, ProposeError,
     RaftStatus, Unanswered, Unavailable,
@@ -50,6 +51,7 @@ impl Agreement {
     }
 
     /// Like [`Self::reach`], but looks for no controller after `end`. Returns the command's index in the log.
+    #[boxed]
     pub(crate) async fn reach_by(&self, command: Command, end: Instant) -> Result<LogIndex, ProposeError> {
         let index = self.agree_by(command, end).await?;
         self.carried_out.reached(index).await.map_err(|_| Unavailable::Closed)?;

@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{Command, LogIndex, MoveLeader, Part, ProposeError};
 use tokio::time::{Instant, timeout};
 
@@ -102,6 +103,7 @@ impl LeadershipCalls<'_> {
     ///
     /// A server that is alone has no other server to hand over to. If the cluster does not answer, it fences this
     /// broker later, when it no longer hears from it.
+    #[boxed]
     pub async fn transfer_leaderships(self) {
         let node = &self.node;
         if node.member.raft_status.borrow().alone || !node.member.begin_leaving() {

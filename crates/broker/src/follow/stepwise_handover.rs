@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{Command, MoveLeader, OPERATIONS_LEVEL, ProposeError};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -37,6 +38,7 @@ impl TransferPace {
 impl LeadershipCalls<'_> {
     /// Begins the stop: hands the leaderships over in steps. Call [`Self::transfer_leaderships`] afterwards, for
     /// the rest. A cluster below feature level 8 has no steps.
+    #[boxed]
     pub async fn transfer_leaderships_in_steps(self, pace: TransferPace) {
         if self.node.member.raft_status.borrow().alone {
             return;

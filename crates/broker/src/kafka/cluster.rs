@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{AdvertiseKafka, Balancing, BrokerLife, Command, KAFKA_LEVEL, Move, Stream};
 use liftbridge_partition::MetadataUnavailable;
 use liftbridge_types::{BrokerId, HostPort, PartitionId, StreamId, StreamSettings, Timestamp};
@@ -47,6 +48,7 @@ impl KafkaCalls<'_> {
     ///
     /// # Errors
     /// See [`AdvertiseError`]. The caller should try again.
+    #[boxed]
     pub async fn advertise(self, addresses: Vec<HostPort>) -> Result<(), AdvertiseError> {
         self.broker.check_level(KAFKA_LEVEL)?;
         let member = &self.node.member;
@@ -86,6 +88,7 @@ impl KafkaCalls<'_> {
     }
 
     /// Like [`Self::stream`], but waits a moment for a stream that a client may just have created on another server.
+    #[boxed]
     pub async fn awaited_stream(self, name: &str) -> Option<Arc<Stream>> {
         self.node.replicas.hear_of_stream(name).await;
         self.stream(name)

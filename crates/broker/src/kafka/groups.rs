@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_coordinator::{CoordinatorError, Shard};
 use liftbridge_groups::kafka::{
     Group, Groups, KAFKA_GROUP_BYTES_MAX, KafkaGroup, KafkaGroupsError, KafkaMove, KafkaOffsetChange,
@@ -35,6 +36,7 @@ impl KafkaCalls<'_> {
     ///
     /// # Errors
     /// When the cluster cannot create it now, or a user's stream has the name.
+    #[boxed]
     pub async fn make_groups_stream(self) -> Result<Arc<Stream>, KafkaGroupsError> {
         let made = self.broker.own_streams().make_table(definition_of(GROUPS_OF_KAFKA, self.now())).await;
         made.map_err(|error| match error {
@@ -54,6 +56,7 @@ impl KafkaCalls<'_> {
     ///
     /// # Errors
     /// When another server coordinates them.
+    #[boxed]
     pub async fn groups_in(self, partition: i32) -> Result<Arc<Shard<Groups>>, CoordinatorError> {
         let partition = PartitionId::from_wire(partition).ok_or(CoordinatorError::NotLeader)?;
         self.broker.own_streams().kept(&self.node.coordinators.kafka_groups, GROUPS_OF_KAFKA, partition).await
@@ -63,6 +66,7 @@ impl KafkaCalls<'_> {
     ///
     /// # Errors
     /// When another server coordinates them.
+    #[boxed]
     pub async fn groups_with(self, id: &str) -> Result<Arc<Shard<Groups>>, CoordinatorError> {
         let stream = self.groups_stream().ok_or(CoordinatorError::NotLeader)?;
         self.groups_in(partition_of_kafka_group(id, &stream)).await
@@ -72,6 +76,7 @@ impl KafkaCalls<'_> {
     ///
     /// # Errors
     /// See [`KafkaGroupsError`].
+    #[boxed]
     pub async fn describe_groups(
         self,
         _request: &Authorized<()>,
@@ -99,6 +104,7 @@ impl KafkaCalls<'_> {
     ///
     /// # Errors
     /// See [`KafkaGroupsError`].
+    #[boxed]
     pub async fn move_group(self, request: Authorized<MoveKafkaGroup>) -> Result<(), KafkaGroupsError> {
         let owner = request.owner().cloned();
         let MoveKafkaGroup { group, moves } = request.into_request();

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::FAILOVER_LEVEL;
 use liftbridge_types::{Offset, PartitionId, StreamId};
 
@@ -25,6 +26,7 @@ impl KafkaCalls<'_> {
     }
 
     /// See [`LinkService::source_end`](crate::LinkService::source_end).
+    #[boxed]
     pub async fn source_end(self, stream: StreamId, partition: PartitionId) -> Option<Offset> {
         let name = self.stream_by_id(stream)?.name.clone();
         self.node.link_service()?.source_end(name, partition).await

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_groups::cursors::{CursorName, SetCursor};
 use liftbridge_groups::kafka::{KafkaOffsetChange, KafkaOffsetChanges, OffsetSource, partition_of_kafka_group};
 use liftbridge_groups::{CopiedPosition, OutputIds, PositionCopy};
@@ -166,6 +167,7 @@ impl LinkCalls<'_> {
     ///
     /// # Errors
     /// When the group has members, or its coordinator does not answer.
+    #[boxed]
     pub async fn store_positions(
         self,
         link: &str,
@@ -219,6 +221,7 @@ impl LinkCalls<'_> {
     ///
     /// # Errors
     /// See [`Self::store_positions`].
+    #[boxed]
     pub async fn store_kafka_positions(
         self,
         stream: &Stream,

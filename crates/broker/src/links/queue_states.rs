@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{DELAYS_LEVEL, Stream};
 use liftbridge_queues::{AskProgress, Head, Page, Progress, QueueError, State, StateId, StoreAction, StreamPartition};
 use liftbridge_types::Offset;
@@ -90,6 +91,7 @@ impl LinkCalls<'_> {
 
     /// Adds their states to the queues among these positions. A queue whose states cannot be read now is left out, so
     /// that a mirror keeps its last copy while the source is in trouble.
+    #[boxed]
     pub async fn with_queue_states(self, mut all: Vec<Positions>) -> Vec<Positions> {
         // The small ones come first, so that a large one does not take their room.
         all.sort_by_cached_key(|it| it.queue.summaries.iter().map(|summary| summary.listed_count).sum::<u64>());
@@ -151,6 +153,7 @@ impl LinkCalls<'_> {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[boxed]
     pub async fn store_queue_states(self, stream: &Stream, positions: &Positions) -> Result<Option<u64>, LinkError> {
         let queue = self.broker.queues().known(&positions.name).ok_or(LinkError::Stale)?;
         let generation = queue.streams.get(&stream.name).ok_or(LinkError::Stale)?.generation;

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use liftbridge_boxed::boxed;
 use liftbridge_commitlog::kafka_offset;
 use liftbridge_metadata_raft::{Queue, Stream};
 use liftbridge_partition::{Isolation, StartPosition};
@@ -93,6 +94,7 @@ impl LinkCalls<'_> {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[boxed]
     pub async fn queue_replays(self, queues: Vec<Arc<Queue>>) -> Result<Vec<QueueReplays>, LinkError> {
         let mut free_bytes = REPLAYS_BYTES_MAX;
         let mut all = Vec::new();
@@ -119,6 +121,7 @@ impl LinkCalls<'_> {
     ///
     /// # Errors
     /// When a state is malformed or cannot be stored, or the letters cannot be read.
+    #[boxed]
     pub async fn store_replays(self, copy: &ReplaysCopy<'_>) -> Result<ReplaysOutcome, LinkError> {
         let mut stored = self.read_replays(copy.queue, copy.letters).await?;
         let mut free_bytes = REPLAYS_BYTES_MAX;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_schemas::View;
 
 use crate::{LinkCalls, LinkError};
@@ -18,6 +19,7 @@ impl LinkCalls<'_> {
     ///
     /// # Errors
     /// When the registry does not answer.
+    #[boxed]
     pub async fn subjects(self) -> Result<BTreeSet<String>, LinkError> {
         let registry = self.broker.schemas().registry(&Authorized::internal(())).await;
         let view = View::new(registry.map_err(LinkError::unavailable)?, |_| true);

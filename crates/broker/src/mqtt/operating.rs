@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_mqtt_state::{Eviction, MqttAnswer, MqttError, PartitionKey, SessionKey, SessionList, SessionRequest};
 use liftbridge_types::{Offset, PartitionId, StreamId};
 
@@ -30,6 +31,7 @@ impl MqttCalls<'_> {
     ///
     /// # Errors
     /// When a partition of `__mqtt` has no leader.
+    #[boxed]
     pub async fn list_sessions(self, _request: &Authorized<()>, find: &str) -> Result<SessionList, MqttError> {
         let mut list = SessionList::default();
         if !self.has_tables() || find.len() > NAME_BYTES_MAX {
@@ -56,6 +58,7 @@ impl MqttCalls<'_> {
     ///
     /// # Errors
     /// When there is no such session, or its partition of `__mqtt` has no leader.
+    #[boxed]
     pub async fn kick(self, request: Authorized<KickMqttSession>) -> Result<(), MqttError> {
         if !self.has_tables() {
             return Err(MqttError::NotFound);

@@ -1,6 +1,7 @@
 //! Opens, saves and closes the session of a connection.
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_mqtt_state::{
     CloseSession, ConnectionId, Eviction, MqttAnswer, MqttCall, MqttError, OpenSession, SessionKey, SessionRequest,
     SessionState, TopicStreams, WillChoice,
@@ -41,6 +42,7 @@ impl MqttCalls<'_> {
     ///
     /// # Errors
     /// See [`MqttError`].
+    #[boxed]
     pub async fn open_session(
         self,
         client: &Authorized<()>,
@@ -105,6 +107,7 @@ impl HeldSession {
     ///
     /// # Errors
     /// When the connection has lost its session, or may have.
+    #[boxed]
     pub async fn check_may_publish(&mut self, key: &SessionKey) -> Result<(), MqttError> {
         let now = Instant::now();
         let is_cut_off = *self.eviction.borrow() == Some(Eviction::CutOff);
@@ -125,6 +128,7 @@ impl HeldSession {
     }
 
     /// Stores the last state. It tries for as long as the server runs, because a lost DISCONNECT would cause a will.
+    #[boxed]
     pub async fn close(self, state: SessionState, expiry_seconds: u32, will: WillChoice) {
         let close = CloseSession { connection: self.connection.clone(), state, expiry_seconds, will };
         let close = || self.broker.mqtt().ask_sessions(self.partition, SessionRequest::Close(close.clone()));

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{Queue, QueuedStream};
 use liftbridge_mqtt_state::{Filter, MqttAnswer, MqttError, SessionRequest, TopicStreams};
 use liftbridge_partition::{Classified, ErrorKind};
@@ -41,6 +42,7 @@ impl MqttCalls<'_> {
     ///
     /// # Errors
     /// See [`MqttError`].
+    #[boxed]
     pub async fn end_share_if_unused(self, _client: &Authorized<()>, filter: &Filter) -> Result<(), MqttError> {
         with_retries(|| self.end_unused_shares(Vec::from_iter(self.broker.queues().known(filter.as_str())))).await
     }
@@ -49,6 +51,7 @@ impl MqttCalls<'_> {
     ///
     /// # Errors
     /// See [`MqttError`].
+    #[boxed]
     pub async fn join_share(
         self,
         client: &Authorized<()>,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{CreateStream, LogIndex, ReplicaCount};
 use liftbridge_mqtt_state::{
     ConnectionId, Filter, MqttAnswer, MqttCall, MqttError, PartitionKey, RetainedPage, RetainedRequest, RoutedMessage,
@@ -90,6 +91,7 @@ impl MqttCalls<'_> {
     }
 
     /// Waits for a later [`Self::metadata_version`]. `None` when the server stops.
+    #[boxed]
     pub async fn metadata_version_after(self, version: u64) -> Option<u64> {
         self.node.member.agreement.carried_out_after(LogIndex::new(version)).await.map(LogIndex::get)
     }
@@ -188,6 +190,7 @@ impl MqttCalls<'_> {
     ///
     /// # Errors
     /// When the stream would refuse its content, or the tables would not protect it as the stream does.
+    #[boxed]
     pub async fn check_for_table(self, request: &Authorized<Publish>) -> Result<(), TopicError> {
         let streams = &self.node.replicas.streams;
         let Some(stream) = streams.get(&request.request().stream) else { return Ok(()) };
@@ -209,6 +212,7 @@ impl MqttCalls<'_> {
     ///
     /// # Errors
     /// See [`TopicError`].
+    #[boxed]
     pub async fn retain(
         self,
         request: &Authorized<Publish>,
@@ -227,6 +231,7 @@ impl MqttCalls<'_> {
     ///
     /// # Errors
     /// When the table has no leader.
+    #[boxed]
     pub async fn retained(
         self,
         _client: &Authorized<()>,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_partition::{Publish, PublishError, PublishReply};
 use liftbridge_types::{AckPolicy, Message};
 use thiserror::Error;
@@ -49,6 +50,7 @@ impl OwnStreamCalls<'_> {
     ///
     /// # Errors
     /// See [`AuditStreamError`]. Some of the lines may be stored even so.
+    #[boxed]
     pub async fn publish_audit(self, lines: &[Vec<u8>]) -> Result<(), AuditStreamError> {
         let publishing = async {
             let made = make_own_stream(self.node, definition_of(AUDIT, self.node.replicas.clock.now())).await;

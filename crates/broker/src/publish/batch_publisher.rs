@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use liftbridge_auth::{Authorized, Owner};
+use liftbridge_boxed::boxed;
 use liftbridge_commitlog::kafka::KafkaBatch;
 use liftbridge_commitlog::{BatchRole, EncodedBatch, buffers};
 use liftbridge_partition::{
@@ -187,6 +188,7 @@ impl BatchPublisher {
     ///
     /// # Errors
     /// When the client may not write in that transaction now.
+    #[boxed]
     pub async fn join(&self, producer: Producer) -> Result<(), PublishError> {
         self.broker
             .publishing()
@@ -279,6 +281,7 @@ impl BatchPublisher {
     /// Hands the messages of a stored batch to everything else that listens on the subject of the partition. Call this
     /// in the order of the batches, before the client hears of them. A batch that was refused goes nowhere, because the
     /// client sends it again.
+    #[boxed]
     pub async fn tell_others(&self, batch: &EncodedBatch, stamp: Option<Stamp>) {
         let (batch, stream) = (batch.open(), Arc::<str>::from(self.target.stream.name.as_str()));
         for (record, index) in (&batch).into_iter().zip(0..) {

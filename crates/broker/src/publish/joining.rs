@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::Owner;
+use liftbridge_boxed::boxed;
 use liftbridge_commitlog::OpenTransaction;
 use liftbridge_metadata_raft::TRANSACTIONS_LEVEL;
 use liftbridge_partition::{Handover, Partition, PublishError, PublishReply};
@@ -69,10 +70,10 @@ impl PublishCalls<'_> {
         if target.has_joined(producer, client) {
             return Ok(());
         }
-        // Boxed, because every publish would carry the large future of this rare case.
-        Box::pin(self.ask_to_join(target, producer, client, grants, only_checks)).await
+        self.ask_to_join(target, producer, client, grants, only_checks).await
     }
 
+    #[boxed]
     async fn ask_to_join(
         self,
         target: &Target,

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use liftbridge_auth::Owner;
+use liftbridge_boxed::boxed;
 use liftbridge_partition::{Publish, PublishReply, cost_bytes};
 use liftbridge_types::StreamId;
 
@@ -16,6 +17,7 @@ use crate::streams::{Stored, Target};
 impl PublishCalls<'_> {
     /// Wraps `reply`, so that all other receivers get the message before its publisher gets the ack. A duplicate is
     /// relayed, too, because its first try may have ended without an outcome.
+    #[boxed]
     pub(crate) async fn relay_with_ack(
         self,
         publisher: Option<Owner>,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use liftbridge_auth::{Authorized, Owner};
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{ClusterState, Command, OWNERS_LEVEL, OpenProducer, PRODUCERS_LEVEL, Rejection};
 use liftbridge_partition::{AgreedProducers, ProducersQuery, ProducersReport, PublishError};
 use liftbridge_types::{ProducerEpoch, ProducerId, ProducerName, StreamName};
@@ -74,6 +75,7 @@ impl PublishCalls<'_> {
     ///
     /// # Errors
     /// See [`OpenProducerError`].
+    #[boxed]
     pub async fn open_producer(
         self,
         request: &Authorized<()>,
@@ -108,6 +110,7 @@ impl PublishCalls<'_> {
     ///
     /// # Errors
     /// See [`DescribeProducersError`].
+    #[boxed]
     pub async fn describe_producers(
         self,
         _request: &Authorized<()>,

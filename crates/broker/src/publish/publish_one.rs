@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::{Authorized, Owner};
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::Rejection;
 use liftbridge_partition::{AdmissionPermit, Handover, MetadataUnavailable, Publish, PublishError, PublishReply};
 use liftbridge_types::{PartitionId, Subject};
@@ -278,6 +279,7 @@ impl PublishCalls<'_> {
 
     /// Resumes a partition that was paused while a publish was on its way to it. The partition holds the message
     /// until then.
+    #[boxed]
     pub(crate) async fn resume_for_held(self, partition: Arc<LocalPartition>) {
         let broker = self.broker.clone();
         // A task, because the partition has the message: it must be stored or refused even if the publisher stops

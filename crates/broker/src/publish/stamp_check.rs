@@ -3,6 +3,7 @@
 //! The server that has the client decides, because only it knows the login. The agreed table decides about a producer
 //! with a name, so that an operator can give it to another user. The id itself decides about all others.
 
+use liftbridge_boxed::boxed;
 use liftbridge_partition::PublishError;
 use liftbridge_types::ProducerEpoch;
 use tokio::time::{Instant, timeout_at};
@@ -34,8 +35,7 @@ impl Node {
     /// Like [`Self::check_stamp`], but waits for an epoch that another server may have given out a moment ago.
     pub(super) async fn await_stamp(&self, sent: SentStamp<'_>) -> Result<(), PublishError> {
         match self.check_stamp(sent) {
-            // Boxed, because every publish would carry the large future of this rare case.
-            Err(PublishError::EpochAhead) if !self.is_alone() => Box::pin(self.await_epoch(sent)).await,
+            Err(PublishError::EpochAhead) if !self.is_alone() => self.await_epoch(sent).await,
             outcome => outcome,
         }
     }
@@ -44,6 +44,7 @@ impl Node {
         self.member.raft_status.borrow().alone
     }
 
+    #[boxed]
     async fn await_epoch(&self, sent: SentStamp<'_>) -> Result<(), PublishError> {
         let agreement = &self.member.agreement;
         let end = Instant::now() + CATCHING_UP_TIMEOUT;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::{Authorized, Owner};
+use liftbridge_boxed::boxed;
 use liftbridge_coordinator::SharedTable;
 use liftbridge_metadata_raft::{Command, DELAYS_LEVEL, Queue, QueuedStream, Rejection};
 use liftbridge_queues::{QueueError, failed_stream, retry_stream};
@@ -143,6 +144,7 @@ impl QueueCalls<'_> {
     ///
     /// # Errors
     /// See [`QueueError`].
+    #[boxed]
     pub async fn plan(self, request: &PutQueue, owner: &Owner) -> Result<QueuePlan, QueueError> {
         self.check_running()?;
         self.check_level()?;
@@ -290,6 +292,7 @@ impl QueueCalls<'_> {
     ///
     /// # Errors
     /// When the stream cannot be made.
+    #[boxed]
     pub async fn make_stream(self, request: Authorized<CreateStream>) -> Result<(), QueueError> {
         let name = request.request().name.clone();
         match self.broker.streams().create_stream(request).await {
@@ -303,6 +306,7 @@ impl QueueCalls<'_> {
     ///
     /// # Errors
     /// See [`QueueError`].
+    #[boxed]
     pub async fn put(self, request: Authorized<QueuePlan>) -> Result<Option<Arc<Queue>>, QueueError> {
         let mut queue = request.into_request().after;
         self.make_store().await?;
@@ -373,6 +377,7 @@ impl QueueCalls<'_> {
     ///
     /// # Errors
     /// When it belongs to a shared subscription of MQTT, or the cluster cannot commit the change.
+    #[boxed]
     pub async fn remove(self, request: Authorized<RemoveQueue>) -> Result<(), QueueError> {
         let RemoveQueue(queue) = request.request();
         // Its absent members would miss all messages until one of them returns, and never learn of it. A restore can

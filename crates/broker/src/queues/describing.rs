@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::Queue;
 use liftbridge_queues::{AskProgress, LeaderProgress, Progress, QueueError, StoreAction};
 use liftbridge_types::StreamName;
@@ -55,6 +56,7 @@ impl QueueCalls<'_> {
     ///
     /// # Errors
     /// When its states cannot be read.
+    #[boxed]
     pub async fn describe(self, _request: &Authorized<()>, queue: Arc<Queue>) -> Result<DescribedQueue, QueueError> {
         let stored = self.ask_store(queue.id, StoreAction::Describe, Vec::new()).await?;
         let mut survey = QueueSurvey::new(Arc::clone(&queue), self.partitions_of(&queue), stored.progress);

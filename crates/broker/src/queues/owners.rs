@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use liftbridge_auth::{Action, Authorized};
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{QUEUE_OWNERS_LEVEL, Queue, QueueOwner};
 use liftbridge_queues::{QueueError, retry_stream};
 
@@ -92,6 +93,7 @@ impl QueueCalls<'_> {
     ///
     /// # Errors
     /// The first right that it lacks.
+    #[boxed]
     pub async fn check_owner(self, queue: &Queue) -> Result<(), String> {
         tokio::task::consume_budget().await;
         let mut rights = rights_for_copies(queue);
@@ -110,6 +112,7 @@ impl QueueCalls<'_> {
     }
 
     /// The queues whose copies wait, or will wait once the upgrade is final.
+    #[boxed]
     pub async fn blocked(self) -> Vec<BlockedQueue> {
         let mut blocked = Vec::new();
         for queue in self.all() {
@@ -124,6 +127,7 @@ impl QueueCalls<'_> {
     ///
     /// # Errors
     /// When that owner lacks a right, or the queue has just changed.
+    #[boxed]
     pub async fn give(self, request: Authorized<GiveQueue>) -> Result<Arc<Queue>, QueueError> {
         self.broker.check_level(QUEUE_OWNERS_LEVEL).map_err(|error| QueueError::Invalid(error.to_string()))?;
         let GiveQueue { queue, owner } = request.into_request();

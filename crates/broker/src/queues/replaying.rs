@@ -8,6 +8,7 @@ mod superseding;
 use std::sync::Arc;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_commitlog::Record;
 use liftbridge_metadata_raft::Queue;
 use liftbridge_partition::PartitionRoute;
@@ -159,6 +160,7 @@ impl QueueCalls<'_> {
     ///
     /// # Errors
     /// When the queue has no dead letter stream, or that cannot be read.
+    #[boxed]
     pub async fn dead_letters(self, request: Authorized<ReadDeadLetters>) -> Result<DeadLetters, QueueError> {
         Ok(self.scan(request.request(), ScanPurpose::List).await?.found)
     }
@@ -168,6 +170,7 @@ impl QueueCalls<'_> {
     ///
     /// # Errors
     /// As for [`Self::dead_letters`], and when a partition has no room for more pending messages.
+    #[boxed]
     pub async fn replay(
         self,
         request: Authorized<Replay>,
@@ -185,6 +188,7 @@ impl QueueCalls<'_> {
     ///
     /// # Errors
     /// As for [`Self::dead_letters`].
+    #[boxed]
     pub async fn discard(self, request: Authorized<Discard>) -> Result<DeadLetters, QueueError> {
         let Discard(request) = request.into_request();
         let broker = self.broker.clone();

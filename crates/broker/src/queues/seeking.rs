@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::Queue;
 use liftbridge_partition::Classified;
 use liftbridge_queues::{
@@ -107,6 +108,7 @@ impl QueueCalls<'_> {
     ///
     /// # Errors
     /// As for [`Self::seek`].
+    #[boxed]
     pub async fn plan_seek(
         self,
         _request: &Authorized<()>,
@@ -123,6 +125,7 @@ impl QueueCalls<'_> {
     ///
     /// # Errors
     /// See [`QueueError`]. If a leader fails, some partitions may have moved, and the request can be repeated.
+    #[boxed]
     pub async fn seek(self, request: Authorized<SeekQueue>) -> Result<(), QueueError> {
         let SeekQueue { queue, stream, partition, to } = request.into_request();
         super::worker::check_accepts_workers(&queue)?;
@@ -159,6 +162,7 @@ impl QueueCalls<'_> {
     ///
     /// # Errors
     /// When one of them has a worker, or does not answer.
+    #[boxed]
     pub async fn check_no_workers(self, queue: &Queue) -> Result<(), QueueError> {
         for answer in self.ask_leaders(queue).await {
             if !answer?.workers.is_empty() {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_queues::{QueueError, RangeResult, SettleTickets, Settlement, Ticket, Verdict};
 use tokio::time::Instant;
 
@@ -56,6 +57,7 @@ impl QueueCalls<'_> {
     ///
     /// # Errors
     /// When there are too many, or a ticket is one of another queue. Then no verdict counts.
+    #[boxed]
     pub async fn settle(
         self,
         request: &Authorized<UseQueue>,
@@ -113,6 +115,7 @@ impl QueueCalls<'_> {
         }
     }
 
+    #[boxed]
     async fn settle_at_leaders(self, queue: u64, settlements: Vec<Settlement>) -> Vec<RangeResult> {
         let mut results = vec![in_doubt(); settlements.len()];
         let mut by_leader = BTreeMap::<_, Vec<_>>::new();

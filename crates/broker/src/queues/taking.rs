@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::select_ok;
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_commitlog::Record;
 use liftbridge_partition::PartitionRoute;
 use liftbridge_queues::{Assignment, Delivery, LeaveReason, QueueError, Take, TakeLimits, Ticket, WorkerKind};
@@ -59,6 +60,7 @@ impl QueueCalls<'_> {
     ///
     /// # Errors
     /// When no leader can deliver messages.
+    #[boxed]
     pub async fn take(
         self,
         request: &Authorized<UseQueue>,

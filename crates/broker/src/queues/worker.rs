@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use liftbridge_auth::{Authorized, Owner};
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::Queue;
 use liftbridge_partition::{PartitionRoute, SubscriptionPermit};
 use liftbridge_queues::{
@@ -152,6 +153,7 @@ impl QueueWorker {
     ///
     /// # Errors
     /// When the queue is deleted, or the server stops.
+    #[boxed]
     pub async fn take(&self, want: TakeLimits, wait: Duration) -> Result<Vec<Delivery>, QueueError> {
         let began = Instant::now();
         let mut taking = TakeInProgress { worker: self, deliveries: Vec::new(), left: want };

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::{Authorized, Owner};
+use liftbridge_boxed::boxed;
 use liftbridge_partition::{
     GoOn, Partition, PublishError, ReadClient, StopPosition, Subscription, SubscriptionEnd, record_bytes,
 };
@@ -31,6 +32,7 @@ impl ReadCalls<'_> {
     ///
     /// # Errors
     /// When there is no such stream, or this server cannot know that yet.
+    #[boxed]
     pub async fn outline(self, _request: &Authorized<()>, name: &str) -> Result<StreamOutline, FetchError> {
         let stream = match self.broker.publishing().awaited_target(name, 0).await {
             Ok(target) => target.stream,
@@ -70,6 +72,7 @@ impl ReadCalls<'_> {
     ///
     /// # Errors
     /// See [`FetchError`].
+    #[boxed]
     pub async fn fetch(self, request: Authorized<Fetch>) -> Result<Fetched, FetchError> {
         let (owner, fetch) = request.into_parts();
         let member = &self.node.member;

@@ -10,6 +10,7 @@ mod unread;
 use std::collections::BTreeSet;
 
 use liftbridge_auth::{Authorized, Owner};
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft as metadata;
 use liftbridge_metadata_raft::{Command, Group, LogIndex};
 use liftbridge_partition::MetadataUnavailable;
@@ -40,6 +41,7 @@ impl GroupCalls<'_> {
     ///
     /// # Errors
     /// See [`JoinGroupError`].
+    #[boxed]
     pub async fn join_group(self, request: Authorized<JoinGroup>) -> Result<GroupDescription, JoinGroupError> {
         let owner = request.owner().cloned();
         let JoinGroup { group, consumer, streams, replaces } = request.into_request();
@@ -90,6 +92,7 @@ impl GroupCalls<'_> {
     ///
     /// # Errors
     /// See [`LeaveGroupError`].
+    #[boxed]
     pub async fn leave_group(self, request: Authorized<LeaveGroup>) -> Result<(), LeaveGroupError> {
         let LeaveGroup { group, consumer, joined_at } = request.into_request();
         if !self.node.member.lifecycle.is_running() {
@@ -105,6 +108,7 @@ impl GroupCalls<'_> {
     ///
     /// # Errors
     /// See [`FetchAssignmentsError`].
+    #[boxed]
     pub async fn fetch_assignments(
         self,
         request: Authorized<FetchAssignments>,
@@ -150,6 +154,7 @@ impl GroupCalls<'_> {
     ///
     /// # Errors
     /// See [`ReportCoordinatorError`].
+    #[boxed]
     pub async fn report_coordinator(
         self,
         request: Authorized<ReportCoordinator>,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use liftbridge_auth::{Authorized, Owner};
+use liftbridge_boxed::boxed;
 use liftbridge_commitlog::{TimeGoal, TimedOffset};
 use liftbridge_partition::{
     Isolation, Partition, PartitionStatus, PlannedRead, ProducersQuery, PublishError, ReadAhead, ReadBatches,
@@ -257,6 +258,7 @@ impl LedPartition {
     ///
     /// # Errors
     /// When the log cannot be read here.
+    #[boxed]
     pub async fn first_stored_at(&self, time: Timestamp) -> Result<Offset, ReadFailure> {
         self.resume().await?;
         Ok(self.replica.find(StartPosition::Timestamp(time)).await?)
@@ -266,6 +268,7 @@ impl LedPartition {
     ///
     /// # Errors
     /// When this server is not certain of its log.
+    #[boxed]
     pub async fn producer(&self, id: ProducerId) -> Result<Option<ProducerSummary>, ReadFailure> {
         self.resume().await?;
         let report = self.replica.producers(ProducersQuery::One(id)).await.filter(|it| it.is_authoritative);
@@ -273,6 +276,7 @@ impl LedPartition {
     }
 
     /// See [`Partition::wait_for_block`].
+    #[boxed]
     pub async fn wait_for_block(&self, offset: Offset, connection: u64) {
         self.replica.wait_for_block(offset, ReadClient::Connection(connection)).await;
     }
@@ -296,6 +300,7 @@ impl LedPartition {
     ///
     /// # Errors
     /// When the log cannot be read here.
+    #[boxed]
     pub async fn find_by_time(&self, goal: TimeGoal) -> Result<Option<TimedOffset>, ReadFailure> {
         self.resume().await?;
         Ok(self.replica.find_by_client_time(goal).await?.filter(|found| found.offset < self.readable_end()))
@@ -305,6 +310,7 @@ impl LedPartition {
     ///
     /// # Errors
     /// When the log cannot be read here.
+    #[boxed]
     pub async fn end_of_epoch(&self, epoch: LeaderEpoch) -> Result<(Option<LeaderEpoch>, Offset), ReadFailure> {
         self.resume().await?;
         self.replica.end_of_epoch(epoch).await

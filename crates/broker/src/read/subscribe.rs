@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use liftbridge_auth::{Authorized, Owner};
+use liftbridge_boxed::boxed;
 use liftbridge_partition::{MetadataUnavailable, StartPosition, SubscribeError};
 use liftbridge_types::PartitionId;
 
@@ -17,6 +18,7 @@ impl ReadCalls<'_> {
     ///
     /// # Errors
     /// See [`SubscribeError`].
+    #[boxed]
     pub async fn subscribe(self, request: Authorized<Subscribe>) -> Result<Subscription, SubscribeError> {
         let (owner, request) = request.into_parts();
         self.subscribe_for(owner.as_ref(), request).await

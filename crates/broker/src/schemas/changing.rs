@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::{Authorized, Owner};
+use liftbridge_boxed::boxed;
 use liftbridge_commitlog::kafka_offset;
 use liftbridge_metadata_raft::SUBJECT_SETTINGS_LEVEL;
 use liftbridge_partition::{Classified, Publish, PublishError, PublishReply};
@@ -40,6 +41,7 @@ impl SchemaCalls<'_> {
     ///
     /// # Errors
     /// When it is refused. After [`Code::Late`] it may have been made.
+    #[boxed]
     pub async fn change(self, request: Authorized<ChangeSchemas>) -> Result<Outcome, RegistryError> {
         let (owner, ChangeSchemas { change, .. }) = request.into_parts();
         let change = Arc::new(change);

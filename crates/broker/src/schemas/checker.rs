@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::Owner;
+use liftbridge_boxed::boxed;
 use liftbridge_partition::{Publish, PublishError, RefusedMessage};
 use liftbridge_schemas::{Encoder, EncoderChoice, PartRule, ValidateError, Validator};
 use liftbridge_types::Message;
@@ -162,6 +163,7 @@ impl SchemaChecker {
     ///
     /// # Errors
     /// When the registry has no such schema, or does not answer.
+    #[boxed]
     pub async fn encoder(
         &mut self,
         choice: &EncoderChoice,
@@ -221,6 +223,7 @@ impl SchemaChecker {
     ///
     /// # Errors
     /// What its publish would get.
+    #[boxed]
     pub async fn dry_run(&mut self, message: &Message) -> Result<(), PublishError> {
         let message = message.clone();
         let bytes = message.payload_bytes();
@@ -235,6 +238,7 @@ impl SchemaChecker {
     ///
     /// # Errors
     /// What its publish would get here.
+    #[boxed]
     pub async fn check_copy(&mut self, message: &Message) -> Result<(), PublishError> {
         self.time_max = self.time_used + TIME_MAX;
         self.dry_run(message).await
@@ -264,19 +268,26 @@ impl SchemaChecker {
     ) -> Result<Checked<Publish>, PublishError> {
         let Some(checker) = checker else { return Ok(Checked(request)) };
         match Self::check_now(Some(checker), &request) {
-            Ok(passed) => return Ok(passed.for_request(request)),
-            Err(NotPassed::Refused(refusal)) => return Err(refusal),
-            Err(NotPassed::MustWait) => {}
+            Ok(passed) => Ok(passed.for_request(request)),
+            Err(NotPassed::Refused(refusal)) => Err(refusal),
+            Err(NotPassed::MustWait) => checker.check_with_waiting(request, deadline).await,
         }
+    }
 
+    /// Checks a request that needs a schema from the registry, or a thread of the compute pool.
+    #[boxed]
+    async fn check_with_waiting(
+        &mut self,
+        request: Publish,
+        deadline: Option<Instant>,
+    ) -> Result<Checked<Publish>, PublishError> {
         let copy = request.clone();
         let deadline = deadline.unwrap_or_else(|| Instant::now() + TIMEOUT);
         // The earlier messages of this checker were requests of their own.
-        checker.time_max = checker.time_used + TIME_MAX;
-        // Boxed, because every publish would carry the large future of this rare case.
-        let running = checker
+        self.time_max = self.time_used + TIME_MAX;
+        let running = self
             .run(request.payload_bytes(), deadline, move |checker, progress| checker.check_messages(progress, &copy));
-        let ((), progress) = Box::pin(running).await;
+        let ((), progress) = running.await;
         Ok(progress.verdict(&request)?.for_request(request))
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use liftbridge_auth::Owner;
+use liftbridge_boxed::boxed;
 use liftbridge_schemas::{Code, LookupAnswer, PartRule, RegistryError, SchemaLookup};
 use liftbridge_types::SchemaName;
 use tokio::sync::watch;
@@ -125,6 +126,7 @@ impl Lookups {
     }
 
     /// Waits for a better answer about each name, or for a [failure](Self::failure).
+    #[boxed]
     pub(super) async fn look_up(&mut self, names: BTreeSet<SchemaName>, mut deadline: Instant) {
         // The time may have gone into waiting for a thread. A registry that has not failed yet must get its chance.
         if self.any_failure().is_none() && !self.broker.schemas().is_outside() {

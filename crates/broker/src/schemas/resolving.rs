@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all};
 use liftbridge_auth::{Authorized, Owner};
+use liftbridge_boxed::boxed;
 use liftbridge_schemas::confluent::{context_of, context_of_subject};
 use liftbridge_schemas::{
     Bundle, Code, Deleted, LookupAnswer, RegistryError, ResolvedSchema, Schema, View, adopt_message_indexes,
@@ -81,6 +82,7 @@ impl<'a> SchemaCalls<'a> {
     ///
     /// # Errors
     /// When it does not have it, or does not answer.
+    #[boxed]
     pub async fn outside_schema(
         self,
         request: &Authorized<()>,

@@ -21,6 +21,7 @@ use std::num::NonZero;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use liftbridge_boxed::boxed;
 use liftbridge_commitlog::{Journal, JournalContent, Volume};
 use liftbridge_metadata_raft::{
     Applied, CLUSTER_LEVEL, DeletedStream, EncryptionAtRest, LogIndex, Metadata, MetadataOptions, NoteJoinedError,
@@ -98,6 +99,7 @@ impl Broker {
     /// # Errors
     /// Fails if the metadata cannot be read or the volume cannot be used. A partition that cannot be opened does not
     /// fail the start: it is offline and reports the reason.
+    #[boxed]
     pub async fn start(config: BrokerConfig) -> Result<Self, StartError> {
         let (broker, start) = Self::begin(config).await?;
         start.finish().await?;
@@ -110,6 +112,7 @@ impl Broker {
     ///
     /// # Errors
     /// Fails if the metadata cannot be read or the volume cannot be used.
+    #[boxed]
     pub async fn begin(config: BrokerConfig) -> Result<(Self, Start), StartError> {
         let (node, start) = begin_node(config, Arc::new(SystemClock::new()), |_| ()).await?;
         Ok((Self::of(node), start))
@@ -201,6 +204,7 @@ impl Start {
     /// # Errors
     /// Fails if the cluster has no place for the broker, or if the volume cannot be used. A partition that cannot be
     /// opened does not fail the start: it is offline and reports the reason.
+    #[boxed]
     pub async fn finish(self) -> Result<(), StartError> {
         let Self { node, config, identity, missing, question, mut follower, recovery } = self;
         let incarnation =

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::thread::Builder;
 use std::time::Duration;
 
+use liftbridge_boxed::boxed;
 use liftbridge_partition::{Completion, has_threads};
 use tokio::sync::oneshot;
 
@@ -19,6 +20,7 @@ const CUT_OFF_TIMEOUT: Duration = Duration::from_secs(2);
 impl Broker {
     /// Stops the broker. Returns when everything has stopped, at the latest soon after the given time. A second call
     /// with [`Shutdown::Fast`] cuts a graceful stop short.
+    #[boxed]
     pub async fn shutdown(&self, how: Shutdown) {
         let (phase, timeout) = match how {
             Shutdown::Graceful(timeout) => (Phase::Finishing, timeout),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use liftbridge_boxed::boxed;
 use liftbridge_commitlog::Volume;
 use liftbridge_metadata_raft::{ClusterState, Partition as AgreedPartition, Stream};
 use liftbridge_partition::{Clock, HostConfig, Partition, PartitionHost, PartitionRoute, PartitionSpec, SharedFiles};
@@ -194,6 +195,7 @@ impl LocalReplicas {
     }
 
     /// Waits a moment for a stream that is not known here. A client may just have created it on another server.
+    #[boxed]
     pub(crate) async fn hear_of_stream(&self, name: &str) {
         self.hear_until(|| self.streams.get(name).is_some()).await;
     }

@@ -3,6 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use liftbridge_auth::{Found, ScramError, ScramHash, ScramServer, ScramStart};
+use liftbridge_boxed::boxed;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::passwords::{Failure, Record, UNKNOWN_USER, WRONG_PASSWORD};
@@ -37,6 +38,7 @@ impl GateSession {
     ///
     /// # Errors
     /// When the login has failed.
+    #[boxed]
     pub async fn begin_sasl(&self, mechanism: &str, message: &[u8]) -> Result<SaslStep, Refusal> {
         self.gate().broker()?;
         let Some(hash) = ScramHash::of_mechanism(mechanism) else {
@@ -64,6 +66,7 @@ impl GateSession {
     ///
     /// # Errors
     /// When the login has failed.
+    #[boxed]
     pub async fn log_in_by_bearer(&self, message: &[u8]) -> Result<Login, Refusal> {
         self.gate().broker()?;
         self.log_in(&bearer(message)).await
@@ -79,6 +82,7 @@ impl ScramRound {
     ///
     /// # Errors
     /// When the login has failed.
+    #[boxed]
     pub async fn finish(self, message: &[u8]) -> Result<(Login, Vec<u8>), Refusal> {
         let Self { gate_session, name, server, login, reason, _place } = self;
         drop(_place);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::{AccessChange, AccessState, Authorized, Claims, DecoyKey, InvalidToken, Jws, Source, TokenKey};
+use liftbridge_boxed::boxed;
 use liftbridge_types::Timestamp;
 
 use crate::clock::now;
@@ -73,6 +74,7 @@ impl GateSession {
     ///
     /// # Errors
     /// When the login was by a token, or the cluster does not know this server's key.
+    #[boxed]
     pub async fn token_for(&self, login: &Login) -> Result<Token, Refusal> {
         if login.expires_at.is_some() {
             return Err(Refusal::Malformed("a token is given for a name and a password"));
@@ -85,6 +87,7 @@ impl GateSession {
     ///
     /// # Errors
     /// When the login was by another kind of token, or the cluster does not know this server's key.
+    #[boxed]
     pub async fn session_token(&self, login: &Login, length: Duration) -> Result<Token, Refusal> {
         // The id is signed, and stays the same for the whole session.
         let id = match login.expires_at {

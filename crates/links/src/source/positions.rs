@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use liftbridge_auth::{Action, Resource};
+use liftbridge_boxed::boxed;
 use liftbridge_broker::{CopiedState, FoundPositions, LinkError, Outputs, PositionKind, Positions, QueueDefinition};
 use liftbridge_gate::{Caller, Need};
 use liftbridge_metadata_raft::Queue;
@@ -22,6 +23,7 @@ impl Links {
     ///
     /// # Errors
     /// When some cannot be read, unless the caller accepts that.
+    #[boxed]
     pub async fn positions(&self, caller: &Caller, request: PositionsRequest) -> Result<PositionsResponse, LinkError> {
         self.check_ready()?;
         // These names go to all servers, so made-up ones are left out.

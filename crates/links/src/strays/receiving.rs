@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use liftbridge_auth::{Authorized, Limit};
+use liftbridge_boxed::boxed;
 use liftbridge_broker::{LinkError, LinkRefusal, Publish, record_bytes, record_memory_bytes};
 use liftbridge_commitlog::{Batch, Record};
 use liftbridge_gate::Caller;
@@ -53,6 +54,7 @@ impl Links {
     ///
     /// # Errors
     /// When they are malformed, or one is not committed.
+    #[boxed]
     pub async fn return_strays(&self, caller: &Caller, request: ReturnStraysRequest) -> Result<(), LinkError> {
         let ReturnStraysRequest { stream, partition, id_prefix, batches: mut rest, schemas } = request;
         if !schemas.is_empty() {

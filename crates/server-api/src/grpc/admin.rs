@@ -163,7 +163,7 @@ impl ApiService {
         } else {
             let sees = |id: &str| may_describe(&caller, id);
             let groups =
-                self.broker.cursors().groups_with_positions(&admitted, partition, &after, sees, GROUPS_MAX).await;
+                self.broker.cursors().groups_with_positions(&admitted, partition, &after, &sees, GROUPS_MAX).await;
             listed.groups = groups.map_err(|error| status::cursor(&error))?;
         }
         Ok(listed)

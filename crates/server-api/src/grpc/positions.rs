@@ -45,7 +45,7 @@ impl ApiService {
         let admin = self.broker.admin();
         admin.check_leaders_report_ends().map_err(|error| status::of(&error))?;
         let position_in = |partition: PartitionId| positions.get(&partition.get()).copied().map(Offset::new);
-        let lags = admin.lags_at(&question, &stream, position_in).await.map_err(|error| status::of(&error))?;
+        let lags = admin.lags_at(&question, &stream, &position_in).await.map_err(|error| status::of(&error))?;
         let wire = |lag: PartitionLag| v1::PartitionLag {
             partition: lag.partition.get(),
             end: lag.end.get(),

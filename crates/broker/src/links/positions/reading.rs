@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use liftbridge_boxed::boxed;
 use liftbridge_commitlog::kafka_offset;
 use liftbridge_groups::cursors::{CursorName, Cursors, KeptCursor};
 use liftbridge_groups::kafka::{Group, Groups, KafkaGroup};
@@ -35,6 +36,7 @@ impl LinkCalls<'_> {
 
     /// The positions in these streams that this server keeps. Queues are not among them. A cursor has an entry for each
     /// partition.
+    #[boxed]
     pub async fn local_positions(self, streams: &BTreeSet<String>) -> FoundPositions {
         let cursors = self.led_partitions(CURSORS.name).into_iter();
         let cursors = join_all(cursors.map(|id| timeout(READ_TIMEOUT, self.read_cursors(id, streams))));
@@ -147,6 +149,7 @@ impl LinkCalls<'_> {
 
     /// The positions of the queues in these streams. One that takes reports has offsets only in its stream of reports.
     /// Its other entries say which streams it has.
+    #[boxed]
     pub async fn queue_positions(self, streams: &BTreeSet<String>) -> FoundPositions {
         let mut found = FoundPositions::default();
         for result in self.broker.queues().survey_work(self.copied_queues(streams)).await {

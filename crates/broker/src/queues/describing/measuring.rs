@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use liftbridge_boxed::boxed;
 use liftbridge_commitlog::kafka_time;
 use liftbridge_queues::store_partition_of;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -17,6 +18,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl QueueCalls<'_> {
     /// Measures the queues whose states are kept here, for the next scrape.
+    #[boxed]
     pub async fn measure(self) {
         let mut surveys = Vec::new();
         let _ = timeout(STEP_TIMEOUT, self.add_stored_surveys(&mut surveys)).await;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::Queue;
 use liftbridge_queues::{Origin, QueueError, StoreAction, StreamPartition};
 use liftbridge_types::{Offset, PartitionId};
@@ -66,6 +67,7 @@ fn warn_of_unmarked_letters(queue: &Queue, error: &QueueError) {
 impl QueueCalls<'_> {
     /// Marks the letters whose messages a seek has put into the backlog again. A dead letter stream that cannot be read
     /// does not fail the seek, because a seek is the operator's way past damage.
+    #[boxed]
     pub async fn supersede_letters_of_backlog(self, queue: &Arc<Queue>) {
         let ends = self.letter_ends(queue).await;
         if ends.0.is_empty() {

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_groups::cursors::{CursorError, CursorName, FetchCursor, FoundCursor, SetCursor};
 use liftbridge_metadata_raft::{LogIndex, PARTITIONS_PER_STREAM_MAX};
 use liftbridge_transactions::TransactionError;
@@ -34,6 +35,7 @@ impl CursorCalls<'_> {
     ///
     /// # Errors
     /// See [`CursorError`].
+    #[boxed]
     pub async fn set_cursor(self, request: Authorized<SetCursor>) -> Result<(), CursorError> {
         let set = SetCursor { owner: request.owner().cloned(), ..request.into_request() };
         // An older coordinator would take the position for a plain one.
@@ -54,6 +56,7 @@ impl CursorCalls<'_> {
     ///
     /// # Errors
     /// See [`CursorError`].
+    #[boxed]
     pub async fn fetch_cursor(self, request: Authorized<FetchCursor>) -> Result<FoundCursor, CursorError> {
         let fetch = request.into_request();
         let Some((coordinator, partition)) = self.other_coordinator(&fetch.name).await else {

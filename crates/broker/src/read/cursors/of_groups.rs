@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 
 use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
 use liftbridge_commitlog::kafka_offset;
 use liftbridge_groups::cursors::{
     CursorError, CursorName, Cursors, GroupPartition, PartitionExtent, PositionCorrection, SetCursor,
@@ -73,12 +74,13 @@ impl CursorCalls<'_> {
     ///
     /// # Errors
     /// See [`CursorError`].
+    #[boxed]
     pub async fn groups_with_positions(
         self,
         _request: &Authorized<()>,
         cursors_partition: PartitionId,
         after: &str,
-        sees: impl Fn(&str) -> bool,
+        sees: &(dyn Fn(&str) -> bool + Sync),
         count_max: usize,
     ) -> Result<Vec<String>, CursorError> {
         let groups = self.look(cursors_partition, |cursors| cursors.groups(after)).await?;
@@ -90,6 +92,7 @@ impl CursorCalls<'_> {
     ///
     /// # Errors
     /// See [`CursorError`].
+    #[boxed]
     pub async fn partitions_of_group(
         self,
         _request: &Authorized<()>,

@@ -17,6 +17,7 @@ use crate::gate::{Gate, Shared, View};
 use crate::logins::Login;
 use crate::metrics::DENIED;
 use crate::needs::{Need, NeedsRights, shortened};
+use crate::partition_subjects::PartitionSubjects;
 use crate::permissions::{Permissions, forges_records};
 use crate::refusal::Refusal;
 
@@ -246,25 +247,34 @@ impl Caller {
         permissions: &Permissions,
         request: &impl NeedsRights,
     ) -> Result<RequestCounters, Refusal> {
-        self.check_login(permissions)?;
         let need = request.need();
-        if forges_records(self.gate(), need) {
-            return Err(self.refuse(permissions, need));
+        self.check_in_every_mode(permissions, need)?;
+        let mut observed = None;
+        if self.is_checked(permissions) {
+            let mut needs = request.needs(permissions.view.file.is_some());
+            observed = self.check_rights(permissions, &mut needs, request.attaches())?;
         }
-        let observed = if self.is_checked(permissions) { self.check_rights(permissions, request)? } else { None };
-        let audit = self.gate().audit().filter(|audit| audit.records(Class::Data));
-        Ok(RequestCounters {
-            passed: audit.map(|audit| audit.counter(&self.0.actor, request.call(), need.resource)),
-            observed,
-        })
+        Ok(RequestCounters { passed: self.audit_counter(request.call(), need.resource), observed })
+    }
+
+    fn check_in_every_mode(&self, permissions: &Permissions, need: Need<'_>) -> Result<(), Refusal> {
+        self.check_login(permissions)?;
+        if forges_records(self.gate(), need) { Err(self.refuse(permissions, need)) } else { Ok(()) }
+    }
+
+    /// `None` if the audit log does not count requests for data.
+    fn audit_counter(&self, call: &'static str, on: Resource<'_>) -> Option<Counter> {
+        let audit = self.gate().audit().filter(|audit| audit.records(Class::Data))?;
+        Some(audit.counter(&self.0.actor, call, on))
     }
 
     fn check_rights(
         &self,
         permissions: &Permissions,
-        request: &impl NeedsRights,
+        needs: &mut dyn Iterator<Item = Need<'_>>,
+        attaches: Option<PartitionSubjects<'_>>,
     ) -> Result<Option<(Arc<AtomicU64>, metrics::Counter)>, Refusal> {
-        let lacking = request.needs(permissions.view.file.is_some()).filter(|need| !permissions.allows(*need));
+        let lacking = needs.filter(|need| !permissions.allows(*need));
         let mut observed = None;
         // In `observe`, every right that is lacking is listed. Otherwise operators would find them one by one.
         for need in lacking {
@@ -277,7 +287,7 @@ impl Caller {
             }
             .count();
         }
-        if let Some(lack) = request.attaches().and_then(|new| self.gate().lack_for(permissions, &new)) {
+        if let Some(lack) = attaches.and_then(|new| self.gate().lack_for(permissions, &new)) {
             if permissions.view.mode == AccessMode::Enforce {
                 let refusal = self.refuse(permissions, lack.need());
                 return Err(lack.explained(refusal));

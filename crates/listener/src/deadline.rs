@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
+use tonic::Status;
 use tonic::metadata::MetadataMap;
-use tonic::{Request, Status};
 
 const HEADER: &str = "grpc-timeout";
 /// How many digits the protocol allows.
@@ -12,9 +12,9 @@ const DIGITS_MAX: usize = 8;
 /// The longest timeout that counts. A later deadline might not be representable.
 const TIMEOUT_MAX: Duration = Duration::from_hours(24 * 365);
 
-/// The time at which the caller of `request` stops waiting; `None` if the request has no timeout.
-pub fn deadline<T>(request: &Request<T>) -> Result<Option<Instant>, Status> {
-    let timeout = timeout(request.metadata())?;
+/// The time at which the caller of a request with this metadata stops waiting; `None` if it has no timeout.
+pub fn deadline(metadata: &MetadataMap) -> Result<Option<Instant>, Status> {
+    let timeout = timeout(metadata)?;
     Ok(timeout.map(|timeout| Instant::now() + timeout.min(TIMEOUT_MAX)))
 }
 
@@ -66,8 +66,8 @@ mod tests {
 
     #[test]
     fn the_longest_deadline_is_representable() {
-        let mut request = Request::new(());
-        request.metadata_mut().insert(HEADER, "99999999H".parse().unwrap());
-        assert!(deadline(&request).unwrap().unwrap() > Instant::now());
+        let mut metadata = MetadataMap::new();
+        metadata.insert(HEADER, "99999999H".parse().unwrap());
+        assert!(deadline(&metadata).unwrap().unwrap() > Instant::now());
     }
 }

@@ -152,7 +152,7 @@ async fn within_deadline<T, A, F>(request: Request<T>, answer: impl FnOnce(T) ->
 where
     F: Future<Output = Result<A, Status>>,
 {
-    let deadline = deadline(&request)?;
+    let deadline = deadline(request.metadata())?;
     let answering = answer(request.into_inner());
     let answered = match deadline {
         None => Some(answering.await),

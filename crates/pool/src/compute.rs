@@ -7,10 +7,12 @@
 //! A running job cannot be interrupted, so its caller must bound it. Work on many items is split into jobs of one
 //! [`TimeSlice`] each. When the client leaves, its future is dropped, and no further job begins.
 
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::Owner;
+use liftbridge_boxed::boxed;
 use tokio::task::JoinHandle;
 // It stands still in the simulator, whose runs must not depend on the speed of the machine.
 use tokio::time::Instant;
@@ -18,6 +20,9 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::claim::Claim;
 use crate::pool::{Full, Pool, Purpose};
+
+type AnyResult = Box<dyn Any + Send>;
+type AnyJob = Box<dyn FnOnce() -> AnyResult + Send>;
 
 /// The threads for other users while one user has all processors.
 const RESERVED_THREADS: usize = 4;
@@ -79,6 +84,13 @@ impl ComputePool {
         if self.execution == Execution::InCallingTask {
             return job();
         }
+        let result = self.run_on_thread(owner, Box::new(move || Box::new(job()))).await;
+        *result.downcast().expect("it is the result of this job")
+    }
+
+    /// Without type parameters, tokio's tasks are compiled once, and not for each kind of job.
+    #[boxed]
+    async fn run_on_thread(&self, owner: Option<&Owner>, job: AnyJob) -> AnyResult {
         let mut thread = self.threads.claim(owner);
         if thread.try_resize(1) {
             return result_of(start(thread, job)).await;
@@ -135,14 +147,14 @@ impl<T> Search<T> {
 }
 
 /// The job holds the claim. Otherwise a client could get any number of threads by leaving.
-fn start<T: Send + 'static>(thread: Claim, job: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+fn start(thread: Claim, job: AnyJob) -> JoinHandle<AnyResult> {
     tokio::task::spawn_blocking(move || {
         let _thread = thread;
         job()
     })
 }
 
-async fn result_of<T>(task: JoinHandle<T>) -> T {
+async fn result_of(task: JoinHandle<AnyResult>) -> AnyResult {
     match AbortOnDropHandle::new(task).await {
         Ok(result) => result,
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),

@@ -1,5 +1,6 @@
 //! What every call passes before its handler: the login, the quota of requests, and its deadline.
 
+use std::pin::Pin;
 use std::time::Duration;
 
 use http::header::AUTHORIZATION;
@@ -8,7 +9,7 @@ use liftbridge_auth::{Authorized, Limit};
 use liftbridge_gate::{Caller, Credentials, GateSession, Need, NeedsRights, Refusal};
 use liftbridge_proto::CLIENT_ID;
 use tokio::time::Instant;
-use tonic::{Code, Request, Status};
+use tonic::{Code, Extensions, Request, Status};
 
 use super::status;
 use crate::metrics;
@@ -43,31 +44,38 @@ pub(super) struct Call<T> {
 impl<T> Call<T> {
     /// The call of a request that [`log_in`] has given a client.
     pub(super) fn of(mut request: Request<T>) -> Result<Self, Status> {
-        let caller = request.extensions_mut().remove().ok_or_else(|| Status::internal("the call has had no login"))?;
-        Ok(Self { caller, request })
-    }
-
-    /// The same, once the quota of requests lets it pass.
-    pub(super) async fn in_turn(rpc: &str, deadline: Option<Instant>, request: Request<T>) -> Result<Self, Status> {
-        let call = Self::of(request)?;
-        let timeout = match rpc {
-            // A consumer that is over its quota must stay in its group. `SetCursor` counts its requests itself.
-            "FetchConsumerGroupAssignments" | "SetCursor" | "WhoAmI" => return Ok(call),
-            // Other users' readers wait for it.
-            "EndTransaction" => return Ok(call),
-            // The locks of its messages would end meanwhile.
-            "Settle" => return Ok(call),
-            "Publish" | "PublishToSubject" | "PublishBatch" => timeout_of_publish(deadline),
-            _ => Some(timeout_of_call(deadline)),
-        };
-        call.caller.wait_for_turn(Limit::Requests, 1, timeout).await.map_err(status::refused)?;
-        Ok(call)
+        Ok(Self { caller: take_caller(request.extensions_mut())?, request })
     }
 
     /// The client and its message.
     pub(super) fn into_parts(self) -> (Caller, T) {
         (self.caller, self.request.into_inner())
     }
+}
+
+fn take_caller(extensions: &mut Extensions) -> Result<Caller, Status> {
+    extensions.remove().ok_or_else(|| Status::internal("the call has had no login"))
+}
+
+/// The client that [`log_in`] has given a request, once the quota of requests lets the request pass.
+pub(super) async fn caller_in_turn(
+    rpc: &str,
+    deadline: Option<Instant>,
+    extensions: &mut Extensions,
+) -> Result<Caller, Status> {
+    let caller = take_caller(extensions)?;
+    let timeout = match rpc {
+        // A consumer that is over its quota must stay in its group. `SetCursor` counts its requests itself.
+        "FetchConsumerGroupAssignments" | "SetCursor" | "WhoAmI" => return Ok(caller),
+        // Other users' readers wait for it.
+        "EndTransaction" => return Ok(caller),
+        // The locks of its messages would end meanwhile.
+        "Settle" => return Ok(caller),
+        "Publish" | "PublishToSubject" | "PublishBatch" => timeout_of_publish(deadline),
+        _ => Some(timeout_of_call(deadline)),
+    };
+    caller.wait_for_turn(Limit::Requests, 1, timeout).await.map_err(status::refused)?;
+    Ok(caller)
 }
 
 /// How long a quota may delay a call.
@@ -92,14 +100,16 @@ pub(super) fn ask(caller: &Caller, need: Need<'_>) -> Result<Authorized<()>, Sta
 
 /// Runs a call within its deadline, and records its duration and result.
 ///
-/// At the deadline the call's future is dropped. This is the same as a client that disconnects, and every call must
-/// handle it. Everything that was stored or committed to the metadata log by then stays so, but the client gets no
+/// At the deadline the call's future is not polled again. This is the same as a client that disconnects, and every call
+/// must handle it. Everything that was stored or committed to the metadata log by then stays so, but the client gets no
 /// answer.
-pub(super) async fn timed<T>(
+///
+/// The call keeps its answer itself. So this function has no type parameter, and is not compiled again for each RPC.
+pub(super) async fn timed(
     rpc: &'static str,
     deadline: Option<Instant>,
-    call: impl Future<Output = Result<T, Status>>,
-) -> Result<T, Status> {
+    call: Pin<&mut (dyn Future<Output = Result<(), Status>> + Send)>,
+) -> Result<(), Status> {
     let started = Instant::now();
     let result = match deadline {
         None => call.await,

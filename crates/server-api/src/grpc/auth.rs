@@ -116,7 +116,8 @@ fn converse<F: Future<Output = Result<(), Status>> + Send + 'static>(
         request.extensions_mut().remove().ok_or_else(|| Status::internal("the call has no connection"))?;
     let (answers, mut sent) = mpsc::channel(ANSWERS_MAX + 1);
     let running = exchange(Exchange { gate_session, requests: request.into_inner(), answers: answers.clone() });
-    let running = timed(rpc, Some(Instant::now() + LOGIN_TIME_MAX), running).map(move |ended| {
+    let deadline = Instant::now() + LOGIN_TIME_MAX;
+    let running = async move { timed(rpc, Some(deadline), std::pin::pin!(running)).await }.map(move |ended| {
         // The error follows the messages, so it takes their way.
         let _ = ended.map_err(|status| answers.try_send(Err(status)));
     });

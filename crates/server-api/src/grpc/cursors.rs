@@ -17,7 +17,7 @@ impl ApiService {
     ) -> Result<api::SetCursorResponse, Status> {
         // A consumer that is over its quota must still store its group's position.
         if group_of_cursor(&request.get_ref().cursor_id).is_none() {
-            let timeout = timeout_of_call(deadline(&request)?);
+            let timeout = timeout_of_call(deadline(request.metadata())?);
             caller.wait_for_turn(Limit::Requests, 1, Some(timeout)).await.map_err(status::refused)?;
         }
         let connection_id = connection_id(&request);

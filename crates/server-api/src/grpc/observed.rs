@@ -5,7 +5,8 @@ use liftbridge_listener::carried;
 use liftbridge_trace::{Kind, Span, slow};
 use liftbridge_types::span_attributes as names;
 use tokio::time::Instant;
-use tonic::{Code, Request, Status};
+use tonic::metadata::MetadataMap;
+use tonic::{Code, Extensions, Status};
 
 use crate::metrics::code_name;
 
@@ -24,18 +25,18 @@ pub(super) struct Observed {
 }
 
 impl Observed {
-    pub(super) fn begin<T>(rpc: &'static str, request: &Request<T>) -> Self {
+    pub(super) fn begin(rpc: &'static str, metadata: &MetadataMap, extensions: &Extensions) -> Self {
         let span = liftbridge_trace::tracer().filter(|_| TRACED.contains(&rpc)).and_then(|tracer| {
-            let (parent, method) = (carried(request.metadata().as_ref())?, || format!("proto.API/{rpc}"));
+            let (parent, method) = (carried(metadata.as_ref())?, || format!("proto.API/{rpc}"));
             let mut span = tracer.begin(Some(parent), Kind::Server, method)?;
             span.set(names::RPC_SYSTEM, "grpc");
             span.set(names::RPC_METHOD, method().as_str());
             Some(span)
         });
-        Self { rpc, began: Instant::now(), caller: request.extensions().get().cloned(), span }
+        Self { rpc, began: Instant::now(), caller: extensions.get().cloned(), span }
     }
 
-    pub(super) fn end<T>(self, result: Result<T, Status>) -> Result<T, Status> {
+    pub(super) fn end(self, result: Result<(), Status>) -> Result<(), Status> {
         let Self { rpc, began, caller, mut span } = self;
         let (took, code) = (began.elapsed(), code_name(result.as_ref().map_or_else(Status::code, |_| Code::Ok)));
         if let Some(span) = &mut span {

@@ -36,7 +36,7 @@ impl ApiService {
         read: impl FnOnce(T) -> Result<(Publish, ReplyTo), InvalidRequest>,
     ) -> Result<(api::PublishResponse, Duration), Status> {
         let _waits = self.lifetime.publishes.token();
-        let deadline = deadline(&request)?;
+        let deadline = deadline(request.metadata())?;
         let has_deadline = deadline.is_some();
         let compression = convert::wanted_compression(request.metadata()).map_err(|error| status::invalid(&error))?;
         let context = StoredContext::of(request.metadata().as_ref());

@@ -23,7 +23,7 @@ impl ApiService {
         &self,
         Call { caller, request }: Call<api::PublishToSubjectRequest>,
     ) -> Result<(api::PublishToSubjectResponse, Duration), Status> {
-        let deadline = deadline(&request)?;
+        let deadline = deadline(request.metadata())?;
         let context = StoredContext::of(request.metadata().as_ref());
         let (mut publish, reply_to) =
             convert::publish_to_subject(request.into_inner()).map_err(|error| status::invalid(&error))?;

@@ -51,12 +51,20 @@ impl ApiService {
 /// Runs `handler` on the request within the caller's deadline, and records its duration under the name of the call.
 macro_rules! unary {
     ($self:ident.$handler:ident($request:ident) as $rpc:literal) => {{
-        let deadline = liftbridge_listener::deadline(&$request)?;
+        use $crate::grpc::admission::{Call, caller_in_turn, timed};
+
+        let mut request = $request;
+        let deadline = liftbridge_listener::deadline(request.metadata())?;
         let service = $self.answering_by(deadline);
-        let observed = $crate::grpc::observed::Observed::begin($rpc, &$request);
-        let call =
-            async { service.$handler($crate::grpc::admission::Call::in_turn($rpc, deadline, $request).await?).await };
-        observed.end($crate::grpc::admission::timed($rpc, deadline, call).await).map(Response::new)
+        let observed = $crate::grpc::observed::Observed::begin($rpc, request.metadata(), request.extensions());
+        let mut answer = None;
+        let call = async {
+            let caller = caller_in_turn($rpc, deadline, request.extensions_mut()).await?;
+            answer = Some(service.$handler(Call { caller, request }).await?);
+            Ok(())
+        };
+        let outcome = timed($rpc, deadline, std::pin::pin!(call)).await;
+        observed.end(outcome).map(|()| Response::new(answer.expect("a call that succeeds has stored its answer")))
     }};
 }
 

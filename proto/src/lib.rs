@@ -9,6 +9,7 @@
 //! change a field number: existing clients and data directories depend on them.
 
 pub mod flatbuffers;
+mod untyped;
 
 /// A trailer of a `PublishAsync` call that the server ended. It is the number of messages that the server accepted
 /// from the call, as a decimal number. These messages are answered; the server has not processed the others. The

@@ -37,6 +37,26 @@ fn generate(folder: &Path) -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
+/// The expression with which tonic's code for each RPC makes its codec.
+const TYPED_CODEC: &str = "tonic_prost::ProstCodec::default()";
+
+/// Sends the unary calls of generated code through `src/untyped.rs`, which says why.
+fn with_untyped_unary_calls(code: &str) -> String {
+    let mut parts = code.split(TYPED_CODEC);
+    let mut changed = parts.next().unwrap_or_default().to_owned();
+    // Each further part begins with the rest of one RPC.
+    for part in parts {
+        let untyped = part
+            .replace("grpc.unary(method, req)", "grpc.unary(crate::untyped::UntypedService::new(method), req)")
+            .replace("self.inner.unary(req, path, codec)", "crate::untyped::call(&mut self.inner, req, path, codec)");
+        changed += if untyped == part { TYPED_CODEC } else { "crate::untyped::UntypedCodec" };
+        changed += &untyped;
+    }
+    let replaced_count = changed.matches("crate::untyped::UntypedCodec").count();
+    assert_eq!(replaced_count, code.matches(".unary(").count(), "tonic now writes unary calls in another way");
+    changed
+}
+
 #[test]
 fn generated_code_follows_the_proto_files() -> Result<(), Box<dyn std::error::Error>> {
     let folder = tempfile::tempdir()?;
@@ -44,8 +64,8 @@ fn generated_code_follows_the_proto_files() -> Result<(), Box<dyn std::error::Er
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/generated");
     let mut outdated = Vec::new();
     for file in ["proto.rs", "liftbridge.v1.rs"] {
-        let code = fs::read(folder.path().join(file))?;
-        if fs::read(kept.join(file)).ok().as_ref() != Some(&code) {
+        let code = with_untyped_unary_calls(&fs::read_to_string(folder.path().join(file))?);
+        if fs::read_to_string(kept.join(file)).ok().as_ref() != Some(&code) {
             fs::write(kept.join(file), code)?;
             outdated.push(file);
         }

@@ -846,14 +846,14 @@ pub mod admin_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Admin/ClusterStatus",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Admin", "ClusterStatus"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Removes a server that will never come back. Other servers take over its replicas. Any server answers. NOT_FOUND:
         /// there is no such member. FAILED_PRECONDITION: the server is running, or it is the last one with all committed
@@ -873,14 +873,14 @@ pub mod admin_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Admin/RemoveMember",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Admin", "RemoveMember"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Why a partition commits messages, or why not. Answered by the partition's leader; without a leader, by any server.
         /// FAILED_PRECONDITION: another server leads it; the text says which and where.
@@ -899,14 +899,14 @@ pub mod admin_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Admin/ExplainPartition",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Admin", "ExplainPartition"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The consumer groups that have members, some at a time. Any server answers.
         pub async fn list_groups(
@@ -924,14 +924,14 @@ pub mod admin_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Admin/ListGroups",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Admin", "ListGroups"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The consumer groups that have positions in one partition of the stream `__cursors`, whether they have members or
         /// not, some at a time. The partition's leader answers. FAILED_PRECONDITION: another server leads it.
@@ -950,14 +950,14 @@ pub mod admin_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Admin/ListGroupPositions",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Admin", "ListGroupPositions"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The members of a consumer group, and what each reads. Any server answers. NOT_FOUND: it has no members.
         pub async fn describe_group(
@@ -975,14 +975,14 @@ pub mod admin_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Admin/DescribeGroup",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Admin", "DescribeGroup"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The groups of Kafka's clients in one partition of the stream `__kafka_groups`, some at a time. The partition's leader
         /// answers. FAILED_PRECONDITION: another server leads it. UNAVAILABLE: the leader is still reading the partition.
@@ -1001,14 +1001,14 @@ pub mod admin_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Admin/ListKafkaGroups",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Admin", "ListKafkaGroups"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Sets or deletes offsets of a group of Kafka's clients. Any server answers, once the offsets are committed. A group
         /// that is left without offsets is deleted. NOT_FOUND: there is no such partition. FAILED_PRECONDITION: the group has
@@ -1028,14 +1028,14 @@ pub mod admin_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Admin/MoveKafkaGroup",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Admin", "MoveKafkaGroup"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Give a stream more partitions. Any server answers. NOT_FOUND: there is no such stream. INVALID_ARGUMENT: the stream
         /// has that many or more, or no stream may have that many.
@@ -1054,14 +1054,14 @@ pub mod admin_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Admin/AddPartitions",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Admin", "AddPartitions"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Change settings of a stream, at once on every server that keeps it. Any server answers. NOT_FOUND: there is no such
         /// stream.
@@ -1080,14 +1080,14 @@ pub mod admin_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Admin/AlterStream",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Admin", "AlterStream"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The settings in effect for a stream, with the defaults of the called server. NOT_FOUND: there is no such stream.
         pub async fn stream_settings(
@@ -1105,14 +1105,14 @@ pub mod admin_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Admin/StreamSettings",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Admin", "StreamSettings"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Remove all messages before an offset from a partition, on every replica, whatever retention would keep. Answered by
         /// the partition's leader. NOT_FOUND: there is no such partition. FAILED_PRECONDITION: another server leads it; the
@@ -1133,14 +1133,14 @@ pub mod admin_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Admin/TrimPartition",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Admin", "TrimPartition"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Sets the preferred leader of a partition. That replica leads now if it is in sync, and from now on whenever it is.
         /// Any server answers once the change is committed. The leadership moves a moment later. NOT_FOUND: there is no such
@@ -1160,14 +1160,14 @@ pub mod admin_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Admin/PreferLeader",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Admin", "PreferLeader"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Moves replicas to other servers. Any server answers once the change is committed. A server drops its replica once
         /// the new replicas have caught up. NOT_FOUND: there is no such stream, partition or server. FAILED_PRECONDITION: the
@@ -1187,14 +1187,14 @@ pub mod admin_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Admin/MoveReplicas",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Admin", "MoveReplicas"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Elects a leader for a partition that has none. Committed messages that the new leader lacks are lost. Any server
         /// answers once the change is committed. NOT_FOUND: there is no such partition. FAILED_PRECONDITION: the partition has
@@ -1214,14 +1214,14 @@ pub mod admin_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Admin/ElectLeader",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Admin", "ElectLeader"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Applies the requested change to the master keys of the called server, then lists the keys and their use. Each
         /// server knows only its own keys. FAILED_PRECONDITION: the keys cannot be reloaded; the text says why.
@@ -1240,14 +1240,14 @@ pub mod admin_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Admin/MasterKeys",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Admin", "MasterKeys"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -1518,7 +1518,7 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ClusterStatusSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -1528,7 +1528,7 @@ pub mod admin_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1563,7 +1563,7 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveMemberSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -1573,7 +1573,7 @@ pub mod admin_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1608,7 +1608,7 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ExplainPartitionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -1618,7 +1618,7 @@ pub mod admin_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1651,7 +1651,7 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListGroupsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -1661,7 +1661,7 @@ pub mod admin_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1696,7 +1696,7 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListGroupPositionsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -1706,7 +1706,7 @@ pub mod admin_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1741,7 +1741,7 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DescribeGroupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -1751,7 +1751,7 @@ pub mod admin_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1786,7 +1786,7 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListKafkaGroupsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -1796,7 +1796,7 @@ pub mod admin_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1831,7 +1831,7 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = MoveKafkaGroupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -1841,7 +1841,7 @@ pub mod admin_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1876,7 +1876,7 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AddPartitionsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -1886,7 +1886,7 @@ pub mod admin_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1919,7 +1919,7 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AlterStreamSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -1929,7 +1929,7 @@ pub mod admin_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1964,7 +1964,7 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = StreamSettingsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -1974,7 +1974,7 @@ pub mod admin_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2009,7 +2009,7 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TrimPartitionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2019,7 +2019,7 @@ pub mod admin_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2054,7 +2054,7 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PreferLeaderSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2064,7 +2064,7 @@ pub mod admin_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2099,7 +2099,7 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = MoveReplicasSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2109,7 +2109,7 @@ pub mod admin_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2142,7 +2142,7 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ElectLeaderSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2152,7 +2152,7 @@ pub mod admin_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2185,7 +2185,7 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = MasterKeysSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2195,7 +2195,7 @@ pub mod admin_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2876,13 +2876,13 @@ pub mod auth_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Auth/WhoAmI",
             );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Auth", "WhoAmI"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -3128,7 +3128,7 @@ pub mod auth_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = WhoAmISvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -3138,7 +3138,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3287,14 +3287,14 @@ pub mod access_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Access/AddPolicy",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Access", "AddPolicy"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Removes exactly these rules. If one is missing: NOT_FOUND, and nothing changes. Needs `ManageAccess`.
         pub async fn revoke_policy(
@@ -3309,14 +3309,14 @@ pub mod access_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Access/RevokePolicy",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Access", "RevokePolicy"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Without `ViewAccess`, the caller gets only its own rules.
         pub async fn list_policy(
@@ -3334,14 +3334,14 @@ pub mod access_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Access/ListPolicy",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Access", "ListPolicy"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Without `ViewAccess`, the caller can ask only about itself, and gets no rule.
         pub async fn explain_access(
@@ -3359,14 +3359,14 @@ pub mod access_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Access/ExplainAccess",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Access", "ExplainAccess"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Needs `ManageAccess`.
         pub async fn set_access_mode(
@@ -3381,14 +3381,14 @@ pub mod access_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Access/SetAccessMode",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Access", "SetAccessMode"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// What each server decides by. Needs `ClusterStatus`.
         pub async fn access_status(
@@ -3406,14 +3406,14 @@ pub mod access_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Access/AccessStatus",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Access", "AccessStatus"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The requests that this server has denied since its start, or would have in `observe`. Needs `ViewAccess`.
         pub async fn list_denied(
@@ -3431,14 +3431,14 @@ pub mod access_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Access/ListDenied",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Access", "ListDenied"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// These two need `ManageAccess`.
         pub async fn put_role(
@@ -3453,14 +3453,14 @@ pub mod access_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Access/PutRole",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Access", "PutRole"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         pub async fn remove_role(
             &mut self,
@@ -3474,14 +3474,14 @@ pub mod access_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Access/RemoveRole",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Access", "RemoveRole"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Needs `ViewAccess`.
         pub async fn list_roles(
@@ -3499,14 +3499,14 @@ pub mod access_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Access/ListRoles",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Access", "ListRoles"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// These two need `ManageUsers`. Only a superuser changes a superuser.
         pub async fn put_user(
@@ -3521,14 +3521,14 @@ pub mod access_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Access/PutUser",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Access", "PutUser"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         pub async fn remove_user(
             &mut self,
@@ -3542,14 +3542,14 @@ pub mod access_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Access/RemoveUser",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Access", "RemoveUser"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Needs `ViewAccess`.
         pub async fn list_users(
@@ -3567,14 +3567,14 @@ pub mod access_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Access/ListUsers",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Access", "ListUsers"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// These two need `ManageQuotas`.
         pub async fn put_quota(
@@ -3589,14 +3589,14 @@ pub mod access_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Access/PutQuota",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Access", "PutQuota"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         pub async fn remove_quota(
             &mut self,
@@ -3610,14 +3610,14 @@ pub mod access_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Access/RemoveQuota",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Access", "RemoveQuota"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// These two need `ViewAccess`.
         pub async fn list_quotas(
@@ -3635,14 +3635,14 @@ pub mod access_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Access/ListQuotas",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Access", "ListQuotas"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         pub async fn explain_quota(
             &mut self,
@@ -3659,14 +3659,14 @@ pub mod access_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Access/ExplainQuota",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Access", "ExplainQuota"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -3893,7 +3893,7 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AddPolicySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -3903,7 +3903,7 @@ pub mod access_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3936,7 +3936,7 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RevokePolicySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -3946,7 +3946,7 @@ pub mod access_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3979,7 +3979,7 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListPolicySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -3989,7 +3989,7 @@ pub mod access_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4024,7 +4024,7 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ExplainAccessSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4034,7 +4034,7 @@ pub mod access_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4069,7 +4069,7 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SetAccessModeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4079,7 +4079,7 @@ pub mod access_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4114,7 +4114,7 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AccessStatusSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4124,7 +4124,7 @@ pub mod access_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4157,7 +4157,7 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListDeniedSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4167,7 +4167,7 @@ pub mod access_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4200,7 +4200,7 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PutRoleSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4210,7 +4210,7 @@ pub mod access_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4245,7 +4245,7 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveRoleSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4255,7 +4255,7 @@ pub mod access_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4288,7 +4288,7 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListRolesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4298,7 +4298,7 @@ pub mod access_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4331,7 +4331,7 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PutUserSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4341,7 +4341,7 @@ pub mod access_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4376,7 +4376,7 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveUserSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4386,7 +4386,7 @@ pub mod access_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4419,7 +4419,7 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListUsersSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4429,7 +4429,7 @@ pub mod access_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4462,7 +4462,7 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PutQuotaSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4472,7 +4472,7 @@ pub mod access_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4507,7 +4507,7 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveQuotaSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4517,7 +4517,7 @@ pub mod access_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4550,7 +4550,7 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListQuotasSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4560,7 +4560,7 @@ pub mod access_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4595,7 +4595,7 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ExplainQuotaSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -4605,7 +4605,7 @@ pub mod access_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -7217,14 +7217,14 @@ pub mod operations_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Operations/DescribeServers",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Operations", "DescribeServers"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Raises the feature level to the highest that all servers understand. Older releases refuse the data from then on.
         /// Any server answers. FAILED_PRECONDITION: a server is silent or older; the text names it.
@@ -7243,14 +7243,14 @@ pub mod operations_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Operations/FinalizeUpgrade",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Operations", "FinalizeUpgrade"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// A server in maintenance keeps its replicas, and leads only partitions that no other server can lead. Any server
         /// answers once the change is committed. NOT_FOUND: there is no such server.
@@ -7269,14 +7269,14 @@ pub mod operations_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Operations/SetMaintenance",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Operations", "SetMaintenance"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The settings of the called server. Secrets are replaced.
         pub async fn show_settings(
@@ -7294,14 +7294,14 @@ pub mod operations_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Operations/ShowSettings",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Operations", "ShowSettings"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Changes the log levels of the called server for a while. INVALID_ARGUMENT: the text says what is wrong.
         pub async fn set_log_levels(
@@ -7319,14 +7319,14 @@ pub mod operations_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Operations/SetLogLevels",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Operations", "SetLogLevels"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The metrics, the newest log lines and the state of the process of the called server. It needs no majority.
         pub async fn diagnose(
@@ -7344,14 +7344,14 @@ pub mod operations_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Operations/Diagnose",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Operations", "Diagnose"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The names of producers, in pages. Any server answers.
         pub async fn list_producer_names(
@@ -7369,7 +7369,7 @@ pub mod operations_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Operations/ListProducerNames",
             );
@@ -7378,7 +7378,7 @@ pub mod operations_client {
                 .insert(
                     GrpcMethod::new("liftbridge.v1.Operations", "ListProducerNames"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Gives names of producers to another user, or frees them. Any server answers once the change is committed.
         /// NOT_FOUND: there is no such name. FAILED_PRECONDITION: the cluster is below feature level 10.
@@ -7397,7 +7397,7 @@ pub mod operations_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Operations/ReleaseProducerNames",
             );
@@ -7406,7 +7406,7 @@ pub mod operations_client {
                 .insert(
                     GrpcMethod::new("liftbridge.v1.Operations", "ReleaseProducerNames"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Moves a group without members. All partitions are checked before the first one changes. Any server answers.
         /// OUT_OF_RANGE: the offset is beyond the end of a partition. FAILED_PRECONDITION: the group has members.
@@ -7423,14 +7423,14 @@ pub mod operations_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Operations/SeekGroup",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Operations", "SeekGroup"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// How many messages wait for a reader at some positions, as the metrics count them. Any server answers.
         /// UNIMPLEMENTED: the cluster is below feature level 16.
@@ -7449,14 +7449,14 @@ pub mod operations_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Operations/MeasureLag",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Operations", "MeasureLag"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Removes all messages before a position. All partitions are checked before the first one changes. Any server answers.
         /// OUT_OF_RANGE: the offset is beyond the end of a partition. FAILED_PRECONDITION: a transaction is open before it.
@@ -7472,14 +7472,14 @@ pub mod operations_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Operations/TrimStream",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Operations", "TrimStream"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// What a new stream gets if its creator does not choose. Any server answers.
         pub async fn stream_defaults(
@@ -7497,14 +7497,14 @@ pub mod operations_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Operations/StreamDefaults",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Operations", "StreamDefaults"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// How much each stream holds that the client may see. Any server answers.
         pub async fn measure_streams(
@@ -7522,14 +7522,14 @@ pub mod operations_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Operations/MeasureStreams",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Operations", "MeasureStreams"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The running and queued moves of replicas, with their progress. Any server answers.
         pub async fn list_moves(
@@ -7547,14 +7547,14 @@ pub mod operations_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Operations/ListMoves",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Operations", "ListMoves"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Cancels moves, so that the old replicas stay, and lists them. Moves that change the number of replicas go on, and a
         /// drained server stays drained. Any server answers once the change is committed. NOT_FOUND: there is no such stream
@@ -7574,14 +7574,14 @@ pub mod operations_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Operations/CancelMoves",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Operations", "CancelMoves"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The state of automatic balancing, and what is wrong with the placement. Any server answers without asking others.
         pub async fn describe_balancing(
@@ -7599,7 +7599,7 @@ pub mod operations_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Operations/DescribeBalancing",
             );
@@ -7608,7 +7608,7 @@ pub mod operations_client {
                 .insert(
                     GrpcMethod::new("liftbridge.v1.Operations", "DescribeBalancing"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Switches automatic balancing, and limits all moves. Any server answers once the change is committed.
         /// FAILED_PRECONDITION: the cluster is below feature level 21.
@@ -7627,14 +7627,14 @@ pub mod operations_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Operations/SetBalancing",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Operations", "SetBalancing"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The sessions of MQTT's clients, by user and client id.
         pub async fn list_mqtt_sessions(
@@ -7652,14 +7652,14 @@ pub mod operations_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Operations/ListMqttSessions",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Operations", "ListMqttSessions"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Closes the connection of an MQTT session, publishes its will, and deletes it. NOT_FOUND: there is no such session.
         pub async fn kick_mqtt_session(
@@ -7677,14 +7677,14 @@ pub mod operations_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Operations/KickMqttSession",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Operations", "KickMqttSession"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -7964,7 +7964,7 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DescribeServersSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -7974,7 +7974,7 @@ pub mod operations_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8009,7 +8009,7 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FinalizeUpgradeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8019,7 +8019,7 @@ pub mod operations_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8054,7 +8054,7 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SetMaintenanceSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8064,7 +8064,7 @@ pub mod operations_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8099,7 +8099,7 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ShowSettingsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8109,7 +8109,7 @@ pub mod operations_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8144,7 +8144,7 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SetLogLevelsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8154,7 +8154,7 @@ pub mod operations_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8189,7 +8189,7 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DiagnoseSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8199,7 +8199,7 @@ pub mod operations_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8235,7 +8235,7 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListProducerNamesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8245,7 +8245,7 @@ pub mod operations_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8281,7 +8281,7 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReleaseProducerNamesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8291,7 +8291,7 @@ pub mod operations_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8326,7 +8326,7 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SeekGroupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8336,7 +8336,7 @@ pub mod operations_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8371,7 +8371,7 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = MeasureLagSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8381,7 +8381,7 @@ pub mod operations_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8416,7 +8416,7 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TrimStreamSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8426,7 +8426,7 @@ pub mod operations_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8461,7 +8461,7 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = StreamDefaultsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8471,7 +8471,7 @@ pub mod operations_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8506,7 +8506,7 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = MeasureStreamsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8516,7 +8516,7 @@ pub mod operations_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8551,7 +8551,7 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListMovesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8561,7 +8561,7 @@ pub mod operations_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8596,7 +8596,7 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CancelMovesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8606,7 +8606,7 @@ pub mod operations_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8641,7 +8641,7 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DescribeBalancingSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8651,7 +8651,7 @@ pub mod operations_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8686,7 +8686,7 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SetBalancingSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8696,7 +8696,7 @@ pub mod operations_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8731,7 +8731,7 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListMqttSessionsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8741,7 +8741,7 @@ pub mod operations_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -8776,7 +8776,7 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = KickMqttSessionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8786,7 +8786,7 @@ pub mod operations_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -9426,13 +9426,13 @@ pub mod queues_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Queues/Take",
             );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Queues", "Take"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Says what has become of messages. The answer comes when that is stored.
         pub async fn settle(
@@ -9447,14 +9447,14 @@ pub mod queues_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Queues/Settle",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Queues", "Settle"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Creates or changes a queue. It makes the queue's own streams that are missing.
         pub async fn put_queue(
@@ -9472,14 +9472,14 @@ pub mod queues_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Queues/PutQueue",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Queues", "PutQueue"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Gives a queue another owner: the user with whose rights and quotas the servers copy its failed messages.
         pub async fn give_queue(
@@ -9497,14 +9497,14 @@ pub mod queues_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Queues/GiveQueue",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Queues", "GiveQueue"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Deletes a queue. Its streams stay.
         pub async fn remove_queue(
@@ -9522,14 +9522,14 @@ pub mod queues_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Queues/RemoveQueue",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Queues", "RemoveQueue"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The queues that the caller may describe, by name.
         pub async fn list_queues(
@@ -9547,14 +9547,14 @@ pub mod queues_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Queues/ListQueues",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Queues", "ListQueues"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         pub async fn describe_queue(
             &mut self,
@@ -9568,14 +9568,14 @@ pub mod queues_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Queues/DescribeQueue",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Queues", "DescribeQueue"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Makes all messages before a position done, and no others. The queue must have no members.
         pub async fn seek_queue(
@@ -9590,14 +9590,14 @@ pub mod queues_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Queues/SeekQueue",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Queues", "SeekQueue"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Reads a part of the dead letters. Call it again with `next` until that is absent.
         pub async fn list_dead_letters(
@@ -9615,14 +9615,14 @@ pub mod queues_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Queues/ListDeadLetters",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Queues", "ListDeadLetters"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The same, and gives the message of each letter to the queue again.
         pub async fn replay_dead_letters(
@@ -9640,14 +9640,14 @@ pub mod queues_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Queues/ReplayDeadLetters",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Queues", "ReplayDeadLetters"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The same, and marks each letter as handled without a replay. The letter stays in its stream.
         pub async fn discard_dead_letters(
@@ -9665,14 +9665,14 @@ pub mod queues_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Queues/DiscardDeadLetters",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Queues", "DiscardDeadLetters"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -9921,7 +9921,7 @@ pub mod queues_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TakeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -9931,7 +9931,7 @@ pub mod queues_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -9964,7 +9964,7 @@ pub mod queues_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SettleSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -9974,7 +9974,7 @@ pub mod queues_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -10007,7 +10007,7 @@ pub mod queues_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PutQueueSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -10017,7 +10017,7 @@ pub mod queues_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -10050,7 +10050,7 @@ pub mod queues_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GiveQueueSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -10060,7 +10060,7 @@ pub mod queues_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -10093,7 +10093,7 @@ pub mod queues_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveQueueSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -10103,7 +10103,7 @@ pub mod queues_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -10136,7 +10136,7 @@ pub mod queues_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListQueuesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -10146,7 +10146,7 @@ pub mod queues_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -10179,7 +10179,7 @@ pub mod queues_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DescribeQueueSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -10189,7 +10189,7 @@ pub mod queues_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -10222,7 +10222,7 @@ pub mod queues_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SeekQueueSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -10232,7 +10232,7 @@ pub mod queues_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -10267,7 +10267,7 @@ pub mod queues_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListDeadLettersSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -10277,7 +10277,7 @@ pub mod queues_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -10312,7 +10312,7 @@ pub mod queues_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReplayDeadLettersSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -10322,7 +10322,7 @@ pub mod queues_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -10357,7 +10357,7 @@ pub mod queues_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DiscardDeadLettersSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -10367,7 +10367,7 @@ pub mod queues_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -10715,7 +10715,7 @@ pub mod transactions_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Transactions/OpenTransactional",
             );
@@ -10724,7 +10724,7 @@ pub mod transactions_client {
                 .insert(
                     GrpcMethod::new("liftbridge.v1.Transactions", "OpenTransactional"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Commits or aborts, after all acks have come. A repeated request gets the same answer.
         pub async fn end_transaction(
@@ -10742,14 +10742,14 @@ pub mod transactions_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Transactions/EndTransaction",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Transactions", "EndTransaction"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The caller's own names, or all with the right `ClusterStatus`.
         pub async fn list_transactions(
@@ -10767,7 +10767,7 @@ pub mod transactions_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Transactions/ListTransactions",
             );
@@ -10776,7 +10776,7 @@ pub mod transactions_client {
                 .insert(
                     GrpcMethod::new("liftbridge.v1.Transactions", "ListTransactions"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Aborts the open transaction of a name. Another user's name needs the right `MaintainCluster`.
         pub async fn abort_transaction(
@@ -10794,7 +10794,7 @@ pub mod transactions_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Transactions/AbortTransaction",
             );
@@ -10803,7 +10803,7 @@ pub mod transactions_client {
                 .insert(
                     GrpcMethod::new("liftbridge.v1.Transactions", "AbortTransaction"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Forgets a name whose transactions are complete. The right is the same.
         pub async fn delete_transactional_name(
@@ -10821,7 +10821,7 @@ pub mod transactions_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Transactions/DeleteTransactionalName",
             );
@@ -10833,7 +10833,7 @@ pub mod transactions_client {
                         "DeleteTransactionalName",
                     ),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -11000,7 +11000,7 @@ pub mod transactions_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = OpenTransactionalSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11010,7 +11010,7 @@ pub mod transactions_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -11045,7 +11045,7 @@ pub mod transactions_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = EndTransactionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11055,7 +11055,7 @@ pub mod transactions_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -11091,7 +11091,7 @@ pub mod transactions_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListTransactionsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11101,7 +11101,7 @@ pub mod transactions_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -11137,7 +11137,7 @@ pub mod transactions_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AbortTransactionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11147,7 +11147,7 @@ pub mod transactions_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -11186,7 +11186,7 @@ pub mod transactions_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DeleteTransactionalNameSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11196,7 +11196,7 @@ pub mod transactions_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -12881,14 +12881,14 @@ pub mod peer_greeting_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.PeerGreeting/Hello",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.PeerGreeting", "Hello"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The caller proves that it knows the cluster's secret. Only then does the called server send its proof, so an
         /// outsider gets no data to test guesses against. Used only if a secret is set. The caller has one attempt.
@@ -12907,14 +12907,14 @@ pub mod peer_greeting_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.PeerGreeting/Prove",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.PeerGreeting", "Prove"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -13048,7 +13048,7 @@ pub mod peer_greeting_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = HelloSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13058,7 +13058,7 @@ pub mod peer_greeting_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -13091,7 +13091,7 @@ pub mod peer_greeting_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ProveSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13101,7 +13101,7 @@ pub mod peer_greeting_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -13273,11 +13273,11 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/Join");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "Join"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// A broker is alive. Answered by the controller only.
         pub async fn heartbeat(
@@ -13295,14 +13295,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/Heartbeat",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "Heartbeat"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// A change of the metadata on behalf of another server. Answered by the controller only.
         pub async fn propose(
@@ -13317,14 +13317,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/Propose",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "Propose"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Where a partition's log ends, and which offsets a consumer group was given. Answered by its leader only.
         pub async fn log_end(
@@ -13339,13 +13339,13 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/LogEnd",
             );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "LogEnd"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// A partition's leader reports that a consumer group starts to read the partition. The server that keeps the group's
         /// position answers. It stores the position if there is none, and corrects an impossible one.
@@ -13364,14 +13364,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/CorrectPosition",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "CorrectPosition"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// A client of the caller sets a cursor. Answered by the leader of the cursor's partition only, which never passes it
         /// on.
@@ -13390,14 +13390,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/SetCursor",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "SetCursor"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// A client of the caller looks a cursor up. Answered as above.
         pub async fn fetch_cursor(
@@ -13415,14 +13415,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/FetchCursor",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchCursor"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// A client of the caller reads a partition once. Answered by its leader only.
         pub async fn fetch(
@@ -13437,11 +13437,11 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static("/liftbridge.v1.Peer/Fetch");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "Fetch"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// A partition's leader reports to a group's coordinator that members do not read their assigned partitions.
         pub async fn tell_unread(
@@ -13456,14 +13456,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/TellUnread",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "TellUnread"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// What the called server decides access by. It answers when it has the version, or after 5 seconds.
         pub async fn fetch_access_standing(
@@ -13478,14 +13478,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/FetchAccessStanding",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchAccessStanding"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// What only the called server knows about itself.
         pub async fn report(
@@ -13500,13 +13500,13 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/Report",
             );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "Report"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The committed messages of partitions that the called server leads. It resumes none.
         pub async fn fetch_committed(
@@ -13524,14 +13524,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/FetchCommitted",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchCommitted"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The streams in which the called server keeps positions of consumer groups.
         pub async fn fetch_group_streams(
@@ -13549,14 +13549,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/FetchGroupStreams",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchGroupStreams"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Changes offsets of Kafka's groups. Answered by their coordinator only, once the offsets are committed.
         pub async fn change_kafka_offsets(
@@ -13574,14 +13574,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/ChangeKafkaOffsets",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "ChangeKafkaOffsets"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Requests about transactions, from feature level 11. The coordinator of the name answers these six.
         pub async fn open_name(
@@ -13596,14 +13596,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/OpenName",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "OpenName"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         pub async fn join_transaction(
             &mut self,
@@ -13620,14 +13620,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/JoinTransaction",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "JoinTransaction"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         pub async fn end_transaction(
             &mut self,
@@ -13644,14 +13644,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/EndTransaction",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "EndTransaction"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// What becomes of a transaction that is open in a partition of the caller.
         pub async fn fetch_transaction_standing(
@@ -13669,7 +13669,7 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/FetchTransactionStanding",
             );
@@ -13678,7 +13678,7 @@ pub mod peer_client {
                 .insert(
                     GrpcMethod::new("liftbridge.v1.Peer", "FetchTransactionStanding"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         pub async fn list_names(
             &mut self,
@@ -13695,14 +13695,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/ListNames",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "ListNames"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         pub async fn change_name(
             &mut self,
@@ -13719,14 +13719,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/ChangeName",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "ChangeName"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// A coordinator asks whether partitions that are led here have committed all messages of a transaction.
         pub async fn prepare(
@@ -13741,14 +13741,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/Prepare",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "Prepare"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// A coordinator ends a transaction in partitions that are led here.
         pub async fn write_markers(
@@ -13766,14 +13766,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/WriteMarkers",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "WriteMarkers"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Loads, writes or describes the states of a queue, in a partition of `__queues` that is led here.
         pub async fn ask_queue_store(
@@ -13788,14 +13788,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/AskQueueStore",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "AskQueueStore"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The next four are about a queue in the partitions that are led here.
         pub async fn take_from_queue(
@@ -13810,14 +13810,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/TakeFromQueue",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "TakeFromQueue"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         pub async fn settle_in_queue(
             &mut self,
@@ -13831,14 +13831,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/SettleInQueue",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "SettleInQueue"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         pub async fn fetch_queue_progress(
             &mut self,
@@ -13852,14 +13852,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/FetchQueueProgress",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchQueueProgress"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         pub async fn change_queue_partition(
             &mut self,
@@ -13873,14 +13873,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/ChangeQueuePartition",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "ChangeQueuePartition"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// From feature level 15 on.
         pub async fn ask_links(
@@ -13895,14 +13895,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/AskLinks",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "AskLinks"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// A call about MQTT's sessions, retained messages or connections. Needs feature level 22.
         pub async fn ask_mqtt(
@@ -13917,14 +13917,14 @@ pub mod peer_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Peer/AskMqtt",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "AskMqtt"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Messages on behalf of the clients of another server, for partitions led here. Answered in the order in which
         /// outcomes are known.
@@ -14307,7 +14307,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = JoinSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14317,7 +14317,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -14350,7 +14350,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = HeartbeatSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14360,7 +14360,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -14393,7 +14393,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ProposeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14403,7 +14403,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -14436,7 +14436,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LogEndSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14446,7 +14446,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -14481,7 +14481,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CorrectPositionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14491,7 +14491,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -14524,7 +14524,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SetCursorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14534,7 +14534,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -14569,7 +14569,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FetchCursorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14579,7 +14579,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -14612,7 +14612,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FetchSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14622,7 +14622,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -14655,7 +14655,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TellUnreadSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14665,7 +14665,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -14700,7 +14700,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FetchAccessStandingSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14710,7 +14710,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -14743,7 +14743,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReportSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14753,7 +14753,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -14786,7 +14786,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FetchCommittedSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14796,7 +14796,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -14829,7 +14829,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FetchGroupStreamsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14839,7 +14839,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -14872,7 +14872,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ChangeKafkaOffsetsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14882,7 +14882,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -14915,7 +14915,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = OpenNameSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14925,7 +14925,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -14960,7 +14960,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = JoinTransactionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14970,7 +14970,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -15005,7 +15005,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = EndTransactionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -15015,7 +15015,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -15051,7 +15051,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FetchTransactionStandingSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -15061,7 +15061,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -15094,7 +15094,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListNamesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -15104,7 +15104,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -15137,7 +15137,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ChangeNameSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -15147,7 +15147,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -15180,7 +15180,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PrepareSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -15190,7 +15190,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -15223,7 +15223,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = WriteMarkersSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -15233,7 +15233,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -15266,7 +15266,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AskQueueStoreSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -15276,7 +15276,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -15309,7 +15309,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TakeFromQueueSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -15319,7 +15319,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -15352,7 +15352,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SettleInQueueSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -15362,7 +15362,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -15397,7 +15397,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FetchQueueProgressSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -15407,7 +15407,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -15440,7 +15440,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ChangeQueuePartitionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -15450,7 +15450,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -15483,7 +15483,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AskLinksSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -15493,7 +15493,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -15526,7 +15526,7 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AskMqttSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -15536,7 +15536,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -16407,14 +16407,14 @@ pub mod producers_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Producers/OpenProducer",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Producers", "OpenProducer"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Stores messages in a row in one partition: all of them or none. Any server answers. Errors are those of `Publish`.
         pub async fn publish_batch(
@@ -16432,14 +16432,14 @@ pub mod producers_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Producers/PublishBatch",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Producers", "PublishBatch"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// What one partition knows of producers and message ids. Its leader answers. NOT_FOUND: there is no such partition.
         /// FAILED_PRECONDITION: another server leads it, or it is paused.
@@ -16458,14 +16458,14 @@ pub mod producers_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Producers/DescribeProducers",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Producers", "DescribeProducers"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -16617,7 +16617,7 @@ pub mod producers_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = OpenProducerSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -16627,7 +16627,7 @@ pub mod producers_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -16662,7 +16662,7 @@ pub mod producers_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PublishBatchSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -16672,7 +16672,7 @@ pub mod producers_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -16707,7 +16707,7 @@ pub mod producers_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DescribeProducersSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -16717,7 +16717,7 @@ pub mod producers_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -17127,14 +17127,14 @@ pub mod archive_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Archive/ArchiveStatus",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Archive", "ArchiveStatus"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The archived messages of a partition, and the files of the called server.
         pub async fn explain_archive(
@@ -17152,14 +17152,14 @@ pub mod archive_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Archive/ExplainArchive",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Archive", "ExplainArchive"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Lets all servers upload now, and writes a catalogue.
         pub async fn upload_now(
@@ -17177,14 +17177,14 @@ pub mod archive_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Archive/UploadNow",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Archive", "UploadNow"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Does the same, and deletes the objects that nothing refers to.
         pub async fn sweep_archive(
@@ -17202,14 +17202,14 @@ pub mod archive_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Archive/SweepArchive",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Archive", "SweepArchive"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Compares the metadata with the store. Leaders upload damaged ranges again if they still have them.
         pub async fn verify_archive(
@@ -17227,14 +17227,14 @@ pub mod archive_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Archive/VerifyArchive",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Archive", "VerifyArchive"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Uploads all streams, and keeps this state until the backup is deleted.
         pub async fn create_backup(
@@ -17249,14 +17249,14 @@ pub mod archive_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Archive/CreateBackup",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Archive", "CreateBackup"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         pub async fn list_backups(
             &mut self,
@@ -17273,14 +17273,14 @@ pub mod archive_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Archive/ListBackups",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Archive", "ListBackups"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         pub async fn delete_backup(
             &mut self,
@@ -17297,14 +17297,14 @@ pub mod archive_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Archive/DeleteBackup",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Archive", "DeleteBackup"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Creates streams from an archive. It never changes a stream that exists.
         pub async fn restore(
@@ -17322,14 +17322,14 @@ pub mod archive_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Archive/Restore",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Archive", "Restore"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Creates a stream that takes only imported batches, or continues an interrupted import.
         pub async fn begin_import(
@@ -17347,14 +17347,14 @@ pub mod archive_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Archive/BeginImport",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Archive", "BeginImport"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Only the leader of the partition answers.
         pub async fn import_batches(
@@ -17372,14 +17372,14 @@ pub mod archive_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Archive/ImportBatches",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Archive", "ImportBatches"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Opens the stream to publishers.
         pub async fn finish_import(
@@ -17397,14 +17397,14 @@ pub mod archive_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Archive/FinishImport",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Archive", "FinishImport"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -17616,7 +17616,7 @@ pub mod archive_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ArchiveStatusSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -17626,7 +17626,7 @@ pub mod archive_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -17661,7 +17661,7 @@ pub mod archive_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ExplainArchiveSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -17671,7 +17671,7 @@ pub mod archive_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -17704,7 +17704,7 @@ pub mod archive_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = UploadNowSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -17714,7 +17714,7 @@ pub mod archive_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -17749,7 +17749,7 @@ pub mod archive_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SweepArchiveSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -17759,7 +17759,7 @@ pub mod archive_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -17794,7 +17794,7 @@ pub mod archive_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = VerifyArchiveSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -17804,7 +17804,7 @@ pub mod archive_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -17839,7 +17839,7 @@ pub mod archive_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateBackupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -17849,7 +17849,7 @@ pub mod archive_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -17884,7 +17884,7 @@ pub mod archive_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListBackupsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -17894,7 +17894,7 @@ pub mod archive_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -17929,7 +17929,7 @@ pub mod archive_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DeleteBackupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -17939,7 +17939,7 @@ pub mod archive_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -17972,7 +17972,7 @@ pub mod archive_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RestoreSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -17982,7 +17982,7 @@ pub mod archive_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -18017,7 +18017,7 @@ pub mod archive_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = BeginImportSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18027,7 +18027,7 @@ pub mod archive_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -18062,7 +18062,7 @@ pub mod archive_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ImportBatchesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18072,7 +18072,7 @@ pub mod archive_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -18107,7 +18107,7 @@ pub mod archive_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FinishImportSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18117,7 +18117,7 @@ pub mod archive_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -18475,14 +18475,14 @@ pub mod schemas_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Schemas/RegisterSchema",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Schemas", "RegisterSchema"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Says why a schema would be refused. Changes nothing.
         pub async fn check_schema(
@@ -18500,14 +18500,14 @@ pub mod schemas_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Schemas/CheckSchema",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Schemas", "CheckSchema"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         pub async fn get_schema(
             &mut self,
@@ -18524,14 +18524,14 @@ pub mod schemas_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Schemas/GetSchema",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Schemas", "GetSchema"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// The subjects that the client may read, in pages.
         pub async fn list_subjects(
@@ -18549,14 +18549,14 @@ pub mod schemas_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Schemas/ListSubjects",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Schemas", "ListSubjects"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         pub async fn delete_schemas(
             &mut self,
@@ -18573,14 +18573,14 @@ pub mod schemas_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Schemas/DeleteSchemas",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Schemas", "DeleteSchemas"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Changes the settings that the request has, and answers with those that hold.
         pub async fn configure_subject(
@@ -18598,14 +18598,14 @@ pub mod schemas_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Schemas/ConfigureSubject",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Schemas", "ConfigureSubject"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Changes the checks of a stream that the request names, and answers with all of them.
         pub async fn set_check(
@@ -18620,14 +18620,14 @@ pub mod schemas_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Schemas/SetCheck",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Schemas", "SetCheck"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -18800,7 +18800,7 @@ pub mod schemas_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RegisterSchemaSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18810,7 +18810,7 @@ pub mod schemas_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -18845,7 +18845,7 @@ pub mod schemas_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CheckSchemaSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18855,7 +18855,7 @@ pub mod schemas_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -18888,7 +18888,7 @@ pub mod schemas_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetSchemaSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18898,7 +18898,7 @@ pub mod schemas_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -18933,7 +18933,7 @@ pub mod schemas_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListSubjectsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18943,7 +18943,7 @@ pub mod schemas_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -18978,7 +18978,7 @@ pub mod schemas_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DeleteSchemasSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18988,7 +18988,7 @@ pub mod schemas_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -19023,7 +19023,7 @@ pub mod schemas_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ConfigureSubjectSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -19033,7 +19033,7 @@ pub mod schemas_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -19066,7 +19066,7 @@ pub mod schemas_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SetCheckSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -19076,7 +19076,7 @@ pub mod schemas_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -20406,14 +20406,14 @@ pub mod links_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Links/ChangeLink",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Links", "ChangeLink"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         pub async fn link_status(
             &mut self,
@@ -20430,14 +20430,14 @@ pub mod links_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Links/LinkStatus",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Links", "LinkStatus"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         pub async fn link_rules(
             &mut self,
@@ -20454,14 +20454,14 @@ pub mod links_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Links/LinkRules",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Links", "LinkRules"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Whether a failover would work now. It changes nothing.
         pub async fn check_links(
@@ -20479,14 +20479,14 @@ pub mod links_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Links/CheckLinks",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Links", "CheckLinks"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// For the servers of another cluster, in the source.
         pub async fn describe(
@@ -20504,14 +20504,14 @@ pub mod links_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Links/Describe",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Links", "Describe"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// One call carries all partitions of a pair of servers.
         pub async fn copy(
@@ -20550,14 +20550,14 @@ pub mod links_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Links/Positions",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Links", "Positions"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         pub async fn demote(
             &mut self,
@@ -20571,14 +20571,14 @@ pub mod links_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Links/Demote",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Links", "Demote"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         pub async fn return_strays(
             &mut self,
@@ -20595,14 +20595,14 @@ pub mod links_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/liftbridge.v1.Links/ReturnStrays",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Links", "ReturnStrays"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -20791,7 +20791,7 @@ pub mod links_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ChangeLinkSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -20801,7 +20801,7 @@ pub mod links_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -20834,7 +20834,7 @@ pub mod links_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LinkStatusSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -20844,7 +20844,7 @@ pub mod links_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -20877,7 +20877,7 @@ pub mod links_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LinkRulesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -20887,7 +20887,7 @@ pub mod links_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -20920,7 +20920,7 @@ pub mod links_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CheckLinksSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -20930,7 +20930,7 @@ pub mod links_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -20965,7 +20965,7 @@ pub mod links_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DescribeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -20975,7 +20975,7 @@ pub mod links_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -21052,7 +21052,7 @@ pub mod links_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PositionsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -21062,7 +21062,7 @@ pub mod links_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -21095,7 +21095,7 @@ pub mod links_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DemoteSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -21105,7 +21105,7 @@ pub mod links_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -21140,7 +21140,7 @@ pub mod links_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReturnStraysSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -21150,7 +21150,7 @@ pub mod links_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -1313,11 +1313,11 @@ pub mod api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static("/proto.API/CreateStream");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("proto.API", "CreateStream"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Deletes a stream and its data. Any server. NotFound when there is none.
         pub async fn delete_stream(
@@ -1335,11 +1335,11 @@ pub mod api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static("/proto.API/DeleteStream");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("proto.API", "DeleteStream"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Pauses partitions; the next publish wakes them. Any server.
         pub async fn pause_stream(
@@ -1357,11 +1357,11 @@ pub mod api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static("/proto.API/PauseStream");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("proto.API", "PauseStream"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Makes partitions read-only or writable again. Any server.
         pub async fn set_stream_readonly(
@@ -1379,14 +1379,14 @@ pub mod api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/proto.API/SetStreamReadonly",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("proto.API", "SetStreamReadonly"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Delivers the committed messages of a partition, after one empty message. The partition's leader, or a replica
         /// with `readISRReplica`; FailedPrecondition elsewhere. ResourceExhausted is the regular end.
@@ -1427,11 +1427,11 @@ pub mod api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static("/proto.API/FetchMetadata");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("proto.API", "FetchMetadata"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Reports one partition. Its leader; FailedPrecondition elsewhere.
         pub async fn fetch_partition_metadata(
@@ -1449,14 +1449,14 @@ pub mod api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/proto.API/FetchPartitionMetadata",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("proto.API", "FetchPartitionMetadata"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Stores one message and, with a deadline, waits for its ack. Any server. PublishAsync serves better. Unavailable
         /// means that the message was not stored, DeadlineExceeded that it may have been.
@@ -1475,11 +1475,11 @@ pub mod api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static("/proto.API/Publish");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("proto.API", "Publish"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Stores messages in the order sent and answers each as it is acked, in any order. Any server. A bad message is
         /// answered, it does not end the stream.
@@ -1520,14 +1520,14 @@ pub mod api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/proto.API/PublishToSubject",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("proto.API", "PublishToSubject"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Stores a cursor. Any server.
         pub async fn set_cursor(
@@ -1545,11 +1545,11 @@ pub mod api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static("/proto.API/SetCursor");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("proto.API", "SetCursor"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Reads a cursor. Any server.
         pub async fn fetch_cursor(
@@ -1567,11 +1567,11 @@ pub mod api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static("/proto.API/FetchCursor");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("proto.API", "FetchCursor"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Joins a consumer group. Any server.
         pub async fn join_consumer_group(
@@ -1589,14 +1589,14 @@ pub mod api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/proto.API/JoinConsumerGroup",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("proto.API", "JoinConsumerGroup"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Leaves a consumer group. Any server.
         pub async fn leave_consumer_group(
@@ -1614,14 +1614,14 @@ pub mod api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/proto.API/LeaveConsumerGroup",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("proto.API", "LeaveConsumerGroup"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Fetches a member's partitions. The group's coordinator.
         pub async fn fetch_consumer_group_assignments(
@@ -1639,14 +1639,14 @@ pub mod api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/proto.API/FetchConsumerGroupAssignments",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("proto.API", "FetchConsumerGroupAssignments"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Reports a coordinator that does not answer. Any server.
         pub async fn report_consumer_group_coordinator(
@@ -1666,14 +1666,14 @@ pub mod api_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::untyped::UntypedCodec;
             let path = http::uri::PathAndQuery::from_static(
                 "/proto.API/ReportConsumerGroupCoordinator",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("proto.API", "ReportConsumerGroupCoordinator"));
-            self.inner.unary(req, path, codec).await
+            crate::untyped::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -1933,7 +1933,7 @@ pub mod api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateStreamSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -1943,7 +1943,7 @@ pub mod api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1976,7 +1976,7 @@ pub mod api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DeleteStreamSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -1986,7 +1986,7 @@ pub mod api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2019,7 +2019,7 @@ pub mod api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PauseStreamSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2029,7 +2029,7 @@ pub mod api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2064,7 +2064,7 @@ pub mod api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SetStreamReadonlySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2074,7 +2074,7 @@ pub mod api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2153,7 +2153,7 @@ pub mod api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FetchMetadataSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2163,7 +2163,7 @@ pub mod api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2198,7 +2198,7 @@ pub mod api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FetchPartitionMetadataSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2208,7 +2208,7 @@ pub mod api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2241,7 +2241,7 @@ pub mod api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PublishSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2251,7 +2251,7 @@ pub mod api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2332,7 +2332,7 @@ pub mod api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PublishToSubjectSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2342,7 +2342,7 @@ pub mod api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2375,7 +2375,7 @@ pub mod api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SetCursorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2385,7 +2385,7 @@ pub mod api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2418,7 +2418,7 @@ pub mod api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FetchCursorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2428,7 +2428,7 @@ pub mod api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2463,7 +2463,7 @@ pub mod api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = JoinConsumerGroupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2473,7 +2473,7 @@ pub mod api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2508,7 +2508,7 @@ pub mod api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LeaveConsumerGroupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2518,7 +2518,7 @@ pub mod api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2560,7 +2560,7 @@ pub mod api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FetchConsumerGroupAssignmentsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2570,7 +2570,7 @@ pub mod api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2612,7 +2612,7 @@ pub mod api_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReportConsumerGroupCoordinatorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -2622,7 +2622,7 @@ pub mod api_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -8,17 +8,28 @@ use std::process::Command;
 const REVISION_VARIABLE: &str = "SOURCE_REVISION";
 /// Git's own abbreviation would depend on the size of the clone.
 const REVISION_LENGTH: usize = 8;
+/// Stands for the commit in a build with debug assertions.
+const DEVELOPMENT: &str = "dev";
 
 fn main() {
     println!("cargo::rerun-if-env-changed={REVISION_VARIABLE}");
     let given = env::var(REVISION_VARIABLE).ok().filter(|revision| !revision.is_empty());
     let release = env!("CARGO_PKG_VERSION");
-    match given.or_else(checked_out_commit) {
+    match given.or_else(own_revision) {
         Some(revision) => {
             println!("cargo::rustc-env=BUILT_REVISION={revision}");
             println!("cargo::rustc-env=BUILT_VERSION={release} ({revision})");
         }
         None => println!("cargo::rustc-env=BUILT_VERSION={release} (unknown commit)"),
+    }
+}
+
+/// A build for tests does not watch Git. So a commit that changes no code compiles nothing there.
+fn own_revision() -> Option<String> {
+    if env::var_os("CARGO_CFG_DEBUG_ASSERTIONS").is_some() {
+        Some(DEVELOPMENT.to_owned())
+    } else {
+        checked_out_commit()
     }
 }
 

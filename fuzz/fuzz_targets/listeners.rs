@@ -137,7 +137,8 @@ fn start_server() -> [SocketAddr; 5] {
     let words = ["liftbridged", "--data-dir", data.to_str().unwrap(), "--config", file.to_str().unwrap()];
     let words = words.map(str::to_owned);
     std::thread::spawn(move || {
-        assert_eq!(liftbridge_server::run(words), ExitCode::SUCCESS);
+        let build = liftbridge_server::Build { version: env!("CARGO_PKG_VERSION"), revision: None };
+        assert_eq!(liftbridge_server::run(words, build), ExitCode::SUCCESS);
         // A signal has stopped the server, and the fuzzer did not get it.
         std::process::exit(0);
     });

@@ -1,10 +1,16 @@
-//! The program `liftbridge-admin`. The library of the same name does the work.
+//! The program `liftbridge-admin`. The library `liftbridge-cli` does the work.
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser};
-use liftbridge_admin::{Arguments, Program};
+use clap::{CommandFactory, FromArgMatches};
+use liftbridge_cli::{Arguments, Program};
 
 fn main() -> ExitCode {
-    liftbridge_admin::run(Arguments::parse(), Program { name: "liftbridge-admin", command_line: Arguments::command })
+    let given = Arguments::from_arg_matches(&command_line().get_matches());
+    let arguments = given.unwrap_or_else(|error| error.format(&mut command_line()).exit());
+    liftbridge_cli::run(arguments, Program { name: "liftbridge-admin", command_line })
+}
+
+fn command_line() -> clap::Command {
+    Arguments::command().version(liftbridge_version::VERSION)
 }

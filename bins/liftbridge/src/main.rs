@@ -13,14 +13,15 @@ mod server_flags;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use liftbridge_admin::{Arguments, Program, commands_behind};
+use liftbridge_cli::{Arguments, Program, commands_behind};
+use liftbridge_version::VERSION;
 
 use crate::demo::DemoArguments;
 use crate::server::ServerArguments;
 
 /// A durable message log: its command line and its server.
 #[derive(Debug, Parser)]
-#[command(name = "liftbridge", version = liftbridge_version::VERSION, arg_required_else_help = true)]
+#[command(name = "liftbridge", version = VERSION, arg_required_else_help = true)]
 struct CommandLine {
     #[command(subcommand)]
     command: Command,
@@ -49,19 +50,19 @@ fn main() -> ExitCode {
     let given = CommandLine::from_arg_matches(&command_line().get_matches());
     match given.unwrap_or_else(|error| error.format(&mut command_line()).exit()).command {
         Command::Admin(arguments) => {
-            liftbridge_admin::run(*arguments, Program { name: ADMIN, command_line: completed_command_line })
+            liftbridge_cli::run(*arguments, Program { name: ADMIN, command_line: completed_command_line })
         }
         Command::Server(arguments) => server::start(&arguments),
         Command::Demo(arguments) => demo::run(arguments),
         Command::Manuals { share } => {
-            let admin = commands_behind("liftbridge-admin", Arguments::command());
-            manuals::write(&share, command_line(), server_flags::Arguments::command(), admin)
+            let admin = commands_behind("liftbridge-admin", Arguments::command().version(VERSION));
+            manuals::write(&share, command_line(), server_flags::Arguments::command().version(VERSION), admin)
         }
     }
 }
 
 fn command_line() -> clap::Command {
-    CommandLine::command().mut_subcommand("admin", |admin| commands_behind(ADMIN, admin))
+    CommandLine::command().mut_subcommand("admin", |admin| commands_behind(ADMIN, admin.version(VERSION)))
 }
 
 /// The command line with the flags of `liftbridged`, for completion scripts.

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use clap::builder::StyledStr;
 use clap::{Arg, Command, CommandFactory as _};
-use liftbridge_admin::{Arguments, commands_behind};
+use liftbridge_cli::{Arguments, commands_behind};
 
 const INTRODUCTION: &str = "\
 # Commands

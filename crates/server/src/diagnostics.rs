@@ -11,7 +11,6 @@ use liftbridge_broker::RELEASE;
 use liftbridge_broker::ShownSetting;
 use liftbridge_diagnostics::Diagnostics;
 use liftbridge_listener::Tls;
-use liftbridge_version::REVISION;
 use metrics::{describe_gauge, gauge};
 use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
@@ -25,6 +24,8 @@ pub(crate) struct Process {
     pub(crate) log: Arc<Log>,
     /// The settings in effect.
     pub(crate) settings: Mutex<Listed>,
+    /// The commit of its build, if that is known.
+    pub(crate) revision: Option<&'static str>,
     data_directory: PathBuf,
     /// Each with its use: `client` or `peer`.
     certificates: Mutex<Vec<(&'static str, Arc<Tls>)>>,
@@ -34,10 +35,15 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn new(log: Arc<Log>, settings: Listed, data_directory: PathBuf) -> Arc<Self> {
+    pub(crate) fn new(
+        log: Arc<Log>,
+        settings: Listed,
+        data_directory: PathBuf,
+        revision: Option<&'static str>,
+    ) -> Arc<Self> {
         let (settings, started_at) = (Mutex::new(settings), SystemTime::now());
         let (certificates, reloaded) = (Mutex::default(), Mutex::new((true, started_at)));
-        Arc::new(Self { log, settings, data_directory, certificates, started_at, reloaded })
+        Arc::new(Self { log, settings, revision, data_directory, certificates, started_at, reloaded })
     }
 
     /// Shows from now on when this certificate expires.
@@ -64,7 +70,8 @@ impl Diagnostics for Process {
     }
 
     fn process(&self) -> String {
-        format!("liftbridged {RELEASE}, revision {}\n{}", REVISION.unwrap_or("unknown"), platform::describe_process())
+        let revision = self.revision.unwrap_or("unknown");
+        format!("liftbridged {RELEASE}, revision {revision}\n{}", platform::describe_process())
     }
 
     fn files(&self) -> String {
@@ -79,7 +86,7 @@ impl Diagnostics for Process {
         const BUILD: &str = "liftbridge_build_info";
         const EXPIRY: &str = "liftbridge_certificate_expiry_timestamp_seconds";
         describe_gauge!(BUILD, "Always 1. Its labels have the release and the commit.");
-        gauge!(BUILD, "version" => RELEASE, "revision" => REVISION.unwrap_or("unknown")).set(1);
+        gauge!(BUILD, "version" => RELEASE, "revision" => self.revision.unwrap_or("unknown")).set(1);
         describe_gauge!(EXPIRY, "When the certificate in use expires, in seconds since 1970, by use: client or peer.");
         for (used_for, tls) in &*self.certificates.lock() {
             tls.expires_at().inspect(|end| gauge!(EXPIRY, "use" => *used_for).set(*end as f64));

@@ -9,7 +9,7 @@ use clap::{ArgAction, Parser};
 /// Starts without any flag. Settings come from flags, then LIFTBRIDGE_ environment variables, then the file; see
 /// docs/configuration.md.
 #[derive(Clone, Debug, Default, Parser)]
-#[command(name = "liftbridged", version = liftbridge_version::VERSION, disable_version_flag = true)]
+#[command(name = "liftbridged", version, disable_version_flag = true)]
 pub(crate) struct Arguments {
     /// YAML file with settings.
     #[arg(short, long, value_name = "FILE")]

@@ -61,7 +61,7 @@ impl InProcessServer {
         let (config, listed) = arguments.configure().map_err(|mistakes| failed(&mistakes[0]))?;
         let ((stop, asked_to_stop), (listening, addresses)) = (unbounded_channel(), mpsc::channel());
         let supervisor = Supervisor::Caller { asked_to_stop, listening };
-        let serve = move || process::run(config, listed, arguments, supervisor).map_err(|error| failed(&error));
+        let serve = move || process::run(config, listed, arguments, supervisor, None).map_err(|error| failed(&error));
         let thread =
             thread::Builder::new().name("liftbridged".to_owned()).spawn(serve).map_err(|error| failed(&error))?;
         match addresses.recv() {

@@ -19,8 +19,8 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::ExitCode;
 
-use clap::Parser as _;
 use clap::error::ErrorKind;
+use clap::{CommandFactory as _, FromArgMatches as _};
 
 use arguments::Arguments;
 use config::{Config, Documentation, Settings};
@@ -32,12 +32,22 @@ const USAGE: u8 = 2;
 /// Exit code for a mistake that no restart mends. The service file tells systemd not to try again.
 const CONFIGURATION: u8 = 78;
 
+/// Which build this is. The program passes it in, so that a commit does not compile this crate again.
+#[derive(Clone, Copy, Debug)]
+pub struct Build {
+    /// What `--version` prints after the program's name.
+    pub version: &'static str,
+    /// The commit, if it is known.
+    pub revision: Option<&'static str>,
+}
+
 /// Does what `liftbridged` does with this command line, whose first word is the program's name. It blocks until a
 /// signal stops the server.
 ///
 /// The server takes over the log, the metrics and the signals of its process. [`InProcessServer`] does not.
-pub fn run(command_line: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> ExitCode {
-    let arguments = match Arguments::try_parse_from(command_line) {
+pub fn run(command_line: impl IntoIterator<Item = impl Into<OsString> + Clone>, build: Build) -> ExitCode {
+    let matches = Arguments::command().version(build.version).try_get_matches_from(command_line);
+    let arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,
         Err(error) => return answer(&error),
     };
@@ -53,7 +63,7 @@ pub fn run(command_line: impl IntoIterator<Item = impl Into<OsString> + Clone>) 
     if arguments.check_config {
         return check(&config);
     }
-    match process::run(config, listed, arguments, Supervisor::System(None)) {
+    match process::run(config, listed, arguments, Supervisor::System(None), build.revision) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(&[&error], if error.is_lasting() { CONFIGURATION } else { 1 }),
     }

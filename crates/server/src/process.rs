@@ -33,7 +33,6 @@ use liftbridge_listener::Tls;
 use liftbridge_mqtt::MqttListener;
 use liftbridge_server_api::{Server, ServerConfig, activity_event};
 use liftbridge_types::{BrokerId, HostPort};
-use liftbridge_version::REVISION;
 use rand::RngExt as _;
 use rand::distr::Alphanumeric;
 use tokio::runtime::{Builder, Runtime};
@@ -77,13 +76,15 @@ pub(crate) fn run(
     listed: Listed,
     arguments: Arguments,
     supervisor: Supervisor,
+    revision: Option<&'static str>,
 ) -> Result<(), StartError> {
     let has_process = supervisor.gives_process();
     if has_process {
         privacy::hide_new_files(&config);
         liftbridge_commitlog::buffers::keep_up_to(UNUSED_BUFFER_BYTES_MAX);
     }
-    let process = Process::new(Log::start(&config.logging, has_process), listed, config.data_directory.clone());
+    let log = Log::start(&config.logging, has_process);
+    let process = Process::new(log, listed, config.data_directory.clone(), revision);
     for warning in &config.warnings {
         warn!("{warning}");
     }
@@ -160,8 +161,9 @@ async fn start_and_serve(prepared: Prepared, mut supervisor: Supervisor) -> Resu
     let nats = NatsEndpoint::bind(&config, tls.clone(), shares.nats, peers.as_ref(), guard.gate.clone()).await?;
     let kafka = bind_kafka(&config, tls.clone(), shares.kafka).await?;
     let mut edges = Edges { server, http, registry, peers, nats, kafka, mqtt, tls, guard };
-    let broker_config =
-        BrokerConfig { keys, schemas, log_files_max, ..broker_config(&config, &edges.server, edges.peers.as_ref()) };
+    let revision = process.revision;
+    let configured = broker_config(&config, &edges.server, edges.peers.as_ref());
+    let broker_config = BrokerConfig { keys, schemas, log_files_max, revision, ..configured };
     let Some(broker) = start_broker(broker_config, &config, &mut lock, &mut edges, &mut supervisor).await? else {
         return Ok(());
     };
@@ -191,7 +193,7 @@ async fn start_and_serve(prepared: Prepared, mut supervisor: Supervisor) -> Resu
     announce("ready", &config, &edges, &supervisor);
     systemd::ready();
     let threads = tokio::runtime::Handle::current().metrics().num_workers();
-    info!(id = %broker.id(), version = RELEASE, revision = REVISION, tls = config.tls.is_some(), threads, "serving");
+    info!(id = %broker.id(), version = RELEASE, revision, tls = config.tls.is_some(), threads, "serving");
     let obeying = async {
         while supervisor.next().await == Asked::Reload {
             live.reload(&edges);
@@ -354,7 +356,6 @@ fn broker_config(config: &Config, server: &Server, peers: Option<&PeerListener>)
         key_source: Some(Arc::new(config.master_keys.clone())),
         compactors: config.compactors,
         scrub: config.scrub,
-        revision: REVISION,
         boot_id: platform::boot_id(),
         batch_messages_max: config.batch_messages_max,
         batch_time_max: config.batch_time_max,

@@ -85,7 +85,7 @@ fn interfaces(root: &Path, arguments: &Arguments) -> Result<Vec<Interface>, Fail
         let output = Command::new(arguments.programs.join(program)).arg(flag).output();
         Ok(String::from_utf8(output.map_err(|error| format!("cannot start `{program}`: {error}"))?.stdout)?)
     };
-    let mut flags = command_lines::facts(&[server_flags::Arguments::command(), liftbridge_admin::Arguments::command()]);
+    let mut flags = command_lines::facts(&[server_flags::Arguments::command(), liftbridge_cli::Arguments::command()]);
     command_lines::add_listed_commands(&mut flags, "liftbridge", &printed("liftbridge", "--help")?);
     let openapi = source_files::read(&root.join("crates/http/src/openapi.json"))?;
     let mut interfaces = vec![

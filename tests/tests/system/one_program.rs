@@ -59,7 +59,8 @@ async fn programs_and_members_show_the_release_and_the_commit() {
     let mut cluster = Cluster::start(3, &Options::default()).await;
     let shown = admin(cluster.members[0].running(), "cluster members").await.succeeded();
     if revision != "unknown commit" {
-        assert!(revision.len() == 8 && revision.chars().all(|digit| digit.is_ascii_hexdigit()), "{revision}");
+        let is_commit = revision.len() == 8 && revision.chars().all(|digit| digit.is_ascii_hexdigit());
+        assert!(is_commit || (cfg!(debug_assertions) && revision == "dev"), "{revision}");
         assert_eq!(shown.matches(version).count(), 3, "{shown}");
     }
 

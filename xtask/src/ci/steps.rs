@@ -75,6 +75,7 @@ const OPERATIONS: &[&str] = &[
     "crates/version/",
     "crates/http/src/console",
     "bins/",
+    "crates/cli/",
     "ops/",
     "compose",
     "Dockerfile",
@@ -89,9 +90,16 @@ const GO_CLIENTS: &[&str] = &[
     "conformance/go/",
     "tests/src/bin/go_conformance.rs",
 ];
-const README_COMMANDS: &[&str] =
-    &["README.md", "docs/grpc.md", "bins/", "xtask/install/", "crates/client/examples/", "conformance/readme/"];
-const MANUAL: &[&str] = &["docs/", "examples/", "bins/", "conformance/manual/"];
+const README_COMMANDS: &[&str] = &[
+    "README.md",
+    "docs/grpc.md",
+    "bins/",
+    "crates/cli/",
+    "xtask/install/",
+    "crates/client/examples/",
+    "conformance/readme/",
+];
+const MANUAL: &[&str] = &["docs/", "examples/", "bins/", "crates/cli/", "conformance/manual/"];
 const LIBRARIES: &[&str] = &[
     "crates/client/",
     "crates/commitlog/",
@@ -101,7 +109,8 @@ const LIBRARIES: &[&str] = &[
     "crates/tls/",
     "proto/",
 ];
-const PLATFORMS: &[&str] = &["bins/", "crates/partition/src/platform", "crates/server/", "xtask/src/other_systems"];
+const PLATFORMS: &[&str] =
+    &["bins/", "crates/cli/", "crates/partition/src/platform", "crates/server/", "xtask/src/other_systems"];
 
 /// Some seeds of one simulated world.
 struct Simulation {

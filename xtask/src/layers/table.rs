@@ -21,7 +21,7 @@ pub(super) const LAYERS: &[Layer] = &[
         may_use: MayUse::Only(&[]),
         never: &["tokio", "prost", "tonic", "rand", "serde"],
     },
-    // Each commit compiles its users again, so only the crates at the top may use it.
+    // Each commit compiles its users again, so only the programs may use it.
     Layer { name: "liftbridge-version", may_use: MayUse::Only(&[]), never: &[] },
     Layer { name: "liftbridge-boxed", may_use: MayUse::Only(&[]), never: &[] },
     Layer { name: "liftbridge-errors", may_use: MayUse::Only(&["liftbridge-types"]), never: &["tokio", "tonic"] },
@@ -432,13 +432,16 @@ pub(super) const LAYERS: &[Layer] = &[
             "liftbridge-types",
             "liftbridge-user-stores",
             "liftbridge-registry-client",
-            "liftbridge-version",
         ]),
         never: &["prost", "raft"],
     },
-    Layer { name: "liftbridged", may_use: MayUse::Only(&["liftbridge-server"]), never: &["tokio", "clap"] },
     Layer {
-        name: "liftbridge-admin",
+        name: "liftbridged",
+        may_use: MayUse::Only(&["liftbridge-server", "liftbridge-version"]),
+        never: &["tokio", "clap"],
+    },
+    Layer {
+        name: "liftbridge-cli",
         // The client's own functions use the types of `liftbridge-types`.
         may_use: MayUse::Only(&[
             "liftbridge-types",
@@ -459,25 +462,21 @@ pub(super) const LAYERS: &[Layer] = &[
             "liftbridge-schemas",
             "liftbridge-tables",
             "liftbridge-registry-client",
-            "liftbridge-version",
         ]),
         never: &["prost", "axum", "raft"],
     },
+    Layer { name: "liftbridge-admin", may_use: MayUse::Only(&["liftbridge-cli", "liftbridge-version"]), never: &[] },
     // One program in front of the other two. It shares the code of one of them and starts the other.
     Layer {
         name: "liftbridge",
-        may_use: MayUse::Only(&["liftbridge-admin", "liftbridge-version"]),
+        may_use: MayUse::Only(&["liftbridge-cli", "liftbridge-version"]),
         never: &["tokio", "prost", "axum", "raft"],
     },
     Layer { name: "liftbridge-dice", may_use: MayUse::Only(&[]), never: &[] },
     Layer { name: "liftbridge-test-mqtt-client", may_use: MayUse::Only(&[]), never: &[] },
     Layer { name: "liftbridge-simulation", may_use: MayUse::Everything, never: &[] },
     Layer { name: "liftbridge-tests", may_use: MayUse::Everything, never: &[] },
-    Layer {
-        name: "liftbridge-released",
-        may_use: MayUse::Only(&["liftbridge-admin", "liftbridge-version"]),
-        never: &[],
-    },
+    Layer { name: "liftbridge-released", may_use: MayUse::Only(&["liftbridge-cli"]), never: &[] },
     Layer { name: "liftbridge-benches", may_use: MayUse::Everything, never: &[] },
     Layer { name: "liftbridge-shop", may_use: MayUse::Only(&["liftbridge-client"]), never: &[] },
     Layer { name: "liftbridge-fuzz", may_use: MayUse::Everything, never: &[] },

@@ -27,7 +27,7 @@ const ADDRESS_DEFAULT: &str = "127.0.0.1:9292";
 
 /// Manage a Liftbridge cluster, publish, subscribe, measure, and look into the files of a stopped server.
 #[derive(Debug, Parser)]
-#[command(name = "liftbridge-admin", version = liftbridge_version::VERSION)]
+#[command(name = "liftbridge-admin", version)]
 #[command(after_help = EXIT_CODES, arg_required_else_help = true)]
 pub struct Arguments {
     #[command(flatten)]

@@ -184,7 +184,9 @@ async fn visit(user: &mut User<'_>, sizes: &[usize]) -> Vec<String> {
 
 /// The sum in the section "Memory" of `docs/internals/limits.md`, without the parts that this row has no use for.
 fn memory_bound(form: &Form, row: &Row, connections: usize) -> u64 {
-    let manual = include_str!("../../../docs/internals/limits.md").split_once("\n## Memory\n").unwrap().1;
+    // With `include_str!`, each edit of the page would compile the system tests again.
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/internals/limits.md")).unwrap();
+    let manual = page.split_once("\n## Memory\n").unwrap().1;
     let part = |words: &str, bytes: u64| {
         assert!(manual.contains(words), "the manual's sum no longer has {words:?}");
         bytes

@@ -78,7 +78,9 @@ fn check_whole(storage: &Arc<dyn Storage>, rebuilt: &[&str]) {
 
 #[test]
 fn every_case_has_its_label_in_code_docs_and_tests() {
-    let (code, docs) = (include_str!("../recovery.rs"), include_str!("../../docs/log-format.md"));
+    let code = include_str!("../recovery.rs");
+    // With `include_str!`, each edit of the page would compile these tests again.
+    let docs = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/log-format.md")).unwrap();
     let rows: Vec<&str> = code.lines().filter_map(|line| line.strip_prefix("//! | `")).collect();
     assert!(rows.len() >= 14, "{rows:?}");
     for row in rows {

@@ -104,18 +104,22 @@ mod tests {
 
     use super::*;
 
+    /// Reads a page of the manual. With `include_str!`, each edit of the page would compile these tests again.
+    fn page(name: &str) -> String {
+        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(name)).unwrap()
+    }
+
     #[test]
     fn the_page_in_the_repository_is_the_one_that_is_printed() {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");
-        let found = std::fs::read_to_string(&path).unwrap_or_default();
+        let found = page("configuration.md");
         let expected = Documentation { flags: crate::arguments::flags() }.to_string();
         assert!(found == expected, "run `liftbridged --settings >docs/configuration.md`");
     }
 
     #[test]
     fn the_list_of_limits_has_the_defaults_of_its_settings() {
-        let pages = [include_str!("../../../../docs/limits.md"), include_str!("../../../../docs/internals/limits.md")];
-        let rows = pages.into_iter().flat_map(str::lines).map(|row| Vec::from_iter(row.split(" | ")));
+        let pages = [page("limits.md"), page("internals/limits.md")];
+        let rows = pages.iter().flat_map(|page| page.lines()).map(|row| Vec::from_iter(row.split(" | ")));
         let mut compared = 0;
         for row in rows.filter(|cells| cells.len() > 3 && cells[1].starts_with('`') && cells[2].starts_with('`')) {
             let key = crate::config::keys::find(row[2].trim_matches('`'));

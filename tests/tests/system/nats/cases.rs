@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use async_nats::{HeaderMap, Message};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
-use liftbridge_nats::envelope::{self, EnvelopeKind};
 use liftbridge_tests::api::{Pipeline, publish, read_committed, values, wire};
 use liftbridge_tests::nats::subscribed;
 use liftbridge_tests::server::within;
@@ -13,6 +12,11 @@ use prost::Message as _;
 use serde_json::Value;
 
 use super::{Attached, header, until_gauge};
+
+// The headers of the Go server's envelopes: a magic number, the version, their length, flags and the type. With the
+// server's own encoder, these tests would be compiled again after each change of the broker.
+const PUBLISH_HEADER: &[u8] = b"\xB9\x0E\x43\xB4\0\x08\0\0";
+const ACK_HEADER: &[u8] = b"\xB9\x0E\x43\xB4\0\x08\0\x01";
 
 /// Runs each case with a NATS server and with the embedded endpoint.
 macro_rules! cases {
@@ -74,8 +78,12 @@ async fn a_plain_message_is_stored_whole_with_its_subject_reply_and_headers(mut 
     assert_eq!((&*stored[1].subject, &*stored[1].reply_subject, stored[1].value.len()), ("plain.b", "", 0));
 }
 
+fn in_envelope(message: &wire::Message) -> Bytes {
+    [PUBLISH_HEADER, &message.encode_to_vec()].concat().into()
+}
+
 fn ack_of(message: &Message) -> wire::Ack {
-    wire::Ack::decode(envelope::open(EnvelopeKind::Ack, &message.payload).unwrap()).unwrap()
+    wire::Ack::decode(message.payload.strip_prefix(ACK_HEADER).unwrap()).unwrap()
 }
 
 async fn an_enveloped_message_is_acked_to_its_inbox_by_every_partition_that_stored_it(mut attached: Attached) {
@@ -91,7 +99,7 @@ async fn an_enveloped_message_is_acked_to_its_inbox_by_every_partition_that_stor
         ack_policy: wire::AckPolicy::All.into(),
         ..wire::Message::default()
     };
-    attached.nats.publish("both", envelope::encode(EnvelopeKind::Publish, &message)).await.unwrap();
+    attached.nats.publish("both", in_envelope(&message)).await.unwrap();
     let mut streams = BTreeSet::new();
     for _ in 0..2 {
         let ack = ack_of(&within("an ack", inbox.next()).await.unwrap());
@@ -106,7 +114,7 @@ async fn an_enveloped_message_is_acked_to_its_inbox_by_every_partition_that_stor
     );
 
     let large = wire::Message { value: vec![0; 1024 * 1024 - 100].into(), key: vec![0; 101].into(), ..message };
-    let large = envelope::encode(EnvelopeKind::Publish, &large);
+    let large = in_envelope(&large);
     if large.len() <= attached.nats.max_payload() {
         attached.nats.publish("both", large).await.unwrap();
         let nack = ack_of(&within("a nack", inbox.next()).await.unwrap());
@@ -154,7 +162,7 @@ async fn an_invalid_ack_inbox_does_not_affect_other_clients(mut attached: Attach
         let ack_policy = wire::AckPolicy::Leader.into();
         let value = Bytes::from_static(b"value");
         let message = wire::Message { ack_inbox: ack_inbox.to_owned(), value, ack_policy, ..wire::Message::default() };
-        attached.nats.publish("calm", envelope::encode(EnvelopeKind::Publish, &message)).await.unwrap();
+        attached.nats.publish("calm", in_envelope(&message)).await.unwrap();
     }
     let ack = ack_of(&within("an ack", inbox.next()).await.unwrap());
     assert_eq!((ack.offset, ack.ack_error()), (5, wire::ack::Error::Ok));
@@ -282,7 +290,7 @@ async fn what_the_api_publishes_is_heard_by_nats_subscribers_and_other_streams_o
     let expected = ["nats", "api"];
     assert_eq!(within("a message", subscriber.next()).await.unwrap().payload, expected[0]);
     let heard = within("a message", subscriber.next()).await.unwrap();
-    let enveloped = wire::Message::decode(envelope::open(EnvelopeKind::Publish, &heard.payload).unwrap()).unwrap();
+    let enveloped = wire::Message::decode(heard.payload.strip_prefix(PUBLISH_HEADER).unwrap()).unwrap();
     assert_eq!((&enveloped.value[..], &*enveloped.stream, &*enveloped.subject), (&b"api"[..], "one", "news.eu"));
 
     // A client that passes a message on with its headers publishes a new one.
@@ -305,7 +313,7 @@ async fn what_the_api_publishes_to_a_wildcard_stream_is_heard_by_who_listens_to_
     let mut subscriber = subscribed(&attached.nats, "wild.>").await;
     Pipeline::open(&mut attached.api).await.publish(publish("wild", 0, "api")).await.unwrap();
     let heard = within("a message", subscriber.next()).await.unwrap();
-    let enveloped = wire::Message::decode(envelope::open(EnvelopeKind::Publish, &heard.payload).unwrap()).unwrap();
+    let enveloped = wire::Message::decode(heard.payload.strip_prefix(PUBLISH_HEADER).unwrap()).unwrap();
     assert_eq!((&enveloped.value[..], &*enveloped.subject), (&b"api"[..], "wild.>"));
     assert_eq!(values(&attached.stored("wild", 0, 1).await), ["api"]);
 }

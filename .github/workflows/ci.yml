@@ -1,5 +1,5 @@
-# The quick tier for each pull request. The full tier for the main branch, each night and each release. The files of a
-# release each night, and for each tag such as v0.1.3. Nothing is published: the files are artifacts of the run.
+# The quick tier for each pull request, and the full tier for the main branch. Each night, and for each tag such as
+# v0.1.4: the release tier, fresh seeds, and the files of a release. Nothing is published: they are artifacts of the run.
 name: CI
 
 on:
@@ -24,9 +24,8 @@ defaults:
 
 jobs:
   checks:
-    name: ${{ github.event_name == 'pull_request' && 'quick' || 'full' }} tier
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 150
     # The suites use Debian's packages. The tests of the Compose files make network namespaces, which needs privileges.
     container:
       image: rust:1.95.0-bookworm
@@ -62,13 +61,36 @@ jobs:
           BASE: ${{ github.event.pull_request.base.sha }}
         run: bash .ci/run --base "${BASE}"
       - name: Full tier
-        if: github.event_name != 'pull_request'
-        run: bash .ci/run --full
+        if: github.event_name == 'push' && github.ref_type == 'branch'
+        env:
+          BASE: ${{ github.event.before }}
+        # The first push has no base, and a forced push can remove it.
+        run: |
+          if git cat-file -e "${BASE}^{commit}"; then bash .ci/run --full --base "${BASE}"; else bash .ci/run --release; fi
+      - name: Release tier
+        if: github.ref_type == 'tag' || github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+        run: bash .ci/run --release
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
           name: logs
           path: target/ci/*.log
+
+  # No other job waits for this one: a fresh seed usually finds an old fault, and not one of the newest change.
+  soak:
+    name: fresh seeds
+    if: github.ref_type == 'tag' || github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install
+      - run: cargo xtask soak --minutes 60
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: failed-seeds
+          path: target/soak/seeds/
 
   macos:
     name: log and client on macOS

@@ -56,17 +56,24 @@ const KEPT_LINES: usize = 8;
 
 /// Runs what `cargo test --workspace` runs.
 pub(crate) fn run() -> Result<String, Failure> {
-    run_tests(ALL)
+    // Most system tests wait for timers and disks, and use a processor for about a third of their time.
+    run_tests(ALL, 2 * processor_count() + 1)
 }
 
 /// Runs the slow tests, which `cargo test --workspace` leaves out.
 pub(crate) fn run_slow() -> Result<String, Failure> {
-    run_tests(SLOW)
+    // Many of them keep a processor busy.
+    run_tests(SLOW, processor_count() + 1)
+}
+
+fn processor_count() -> usize {
+    thread::available_parallelism().map_or(1, usize::from)
 }
 
 /// Returns what the last line of CI has to say: which tests were repeated, and how many were left out.
-fn run_tests(arguments: &[&str]) -> Result<String, Failure> {
+fn run_tests(arguments: &[&str], thread_count: usize) -> Result<String, Failure> {
     let mut command = cargo_test(arguments)?;
+    command.env("RUST_TEST_THREADS", thread_count.to_string());
     println!("    {}", shown(&command));
     let not_run = |error| Failure(format!("cargo cannot be run: {error}"));
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(not_run)?;
@@ -100,9 +107,6 @@ fn cargo_test(arguments: &[&str]) -> Result<Command, Failure> {
     let mut command = cargo(arguments.iter().copied());
     // With this variable, a test fails if a program that it needs is missing.
     command.env("CI", "true");
-    // Tests with servers wait about half of their time, so one more than there are processors can run.
-    let processor_count = thread::available_parallelism().map_or(1, usize::from);
-    command.env("RUST_TEST_THREADS", (processor_count + 1).to_string());
     command.env("LIFTBRIDGE_BIN_DIR", build_programs(&["liftbridged", "liftbridge-admin", "liftbridge"], false)?);
     Ok(command)
 }

@@ -1,10 +1,17 @@
-//! The checks that a change has to pass, in two tiers.
+//! The checks that a change has to pass, in three tiers.
 //!
-//! The quick tier has what every change needs, and a suite for each part that differs from a base commit. The full
-//! tier has every step. `steps` lists them, `selection` chooses among them, and `runner` runs them.
+//! The quick tier has what every change needs. The full tier adds real clients, clusters and simulations, and the
+//! release tier has every step. A changed path pulls the steps that it concerns into an earlier tier.
+//!
+//! `steps` lists the steps, `selection` chooses among them, and `runner` runs them. `passes` remembers with which
+//! `inputs` each step has passed, for `--resume`.
 
+mod inputs;
+mod passes;
+mod paths;
 mod runner;
 mod selection;
+mod step;
 mod steps;
 mod times;
 
@@ -12,8 +19,10 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 
+use self::passes::EarlierPasses;
 use self::runner::{Priority, Runner};
 use self::selection::Selection;
+use self::step::Tier;
 use self::steps::{BACKGROUND, PREPARATION, README, STAGES};
 use crate::workspace::Failure;
 
@@ -21,14 +30,20 @@ use crate::workspace::Failure;
 #[derive(Args)]
 pub(crate) struct CiArguments {
     /// Run only these steps, one after the other. An unknown name prints them.
-    #[arg(conflicts_with_all = ["full", "base", "list", "list_programs"])]
+    #[arg(conflicts_with_all = ["full", "release", "base", "resume", "list", "list_programs"])]
     steps: Vec<String>,
-    /// Run every step.
+    /// Run the full tier. Without `--base`, it compares with `origin/main`, or else with `HEAD`.
     #[arg(long)]
     full: bool,
-    /// Also run the suites for the paths that differ from this commit, in commits or in the work tree.
-    #[arg(long, value_name = "COMMIT", conflicts_with = "full")]
+    /// Run the release tier, which has every step.
+    #[arg(long, conflicts_with_all = ["full", "base"])]
+    release: bool,
+    /// Also run the steps for the paths that differ from this commit, in commits or in the work tree.
+    #[arg(long, value_name = "COMMIT")]
     base: Option<String>,
+    /// Skip each step that has passed before, if none of its inputs has changed since.
+    #[arg(long)]
+    resume: bool,
     /// Run nothing, and print the chosen steps.
     #[arg(long)]
     list: bool,
@@ -37,12 +52,24 @@ pub(crate) struct CiArguments {
     list_programs: bool,
 }
 
+impl CiArguments {
+    fn tier(&self) -> Tier {
+        if self.release {
+            Tier::Release
+        } else if self.full {
+            Tier::Full
+        } else {
+            Tier::Quick
+        }
+    }
+}
+
 /// Runs a tier, or the named steps. The last line names the step that failed, or the tests that were tried twice.
 pub(crate) fn run(arguments: &CiArguments) -> Result<(), Failure> {
     if !arguments.steps.is_empty() {
         return arguments.steps.iter().try_for_each(|name| steps::named(name)?.run_here());
     }
-    let selection = if arguments.full { Selection::Full } else { Selection::quick(arguments.base.as_deref())? };
+    let selection = Selection::new(arguments.tier(), arguments.base.as_deref())?;
     let chosen = steps::all().filter(|step| selection.has(step));
     if arguments.list_programs {
         chosen.flat_map(|step| step.programs).collect::<BTreeSet<_>>().iter().for_each(|name| println!("{name}"));
@@ -55,10 +82,15 @@ pub(crate) fn run(arguments: &CiArguments) -> Result<(), Failure> {
             None => {}
         }
     }
+    if let Some(base) = selection.base() {
+        let left_out = Vec::from_iter(steps::all().filter(|step| !selection.has(step)).map(|step| step.name));
+        println!("left out, after a comparison with {base}: {}", left_out.join(", "));
+    }
     if arguments.list {
         return Ok(());
     }
-    let runner = Runner::new(selection)?;
+    let earlier_passes = if arguments.resume { EarlierPasses::Count } else { EarlierPasses::DoNotCount };
+    let runner = Runner::new(selection, earlier_passes)?;
     runner.side_by_side(PREPARATION, Priority::Normal);
     runner.side_by_side(README, Priority::Normal);
     std::thread::scope(|scope| {

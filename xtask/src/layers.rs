@@ -4,37 +4,14 @@ mod table;
 
 use std::collections::BTreeMap;
 
-use serde::Deserialize;
-
 use self::table::{LAYERS, Layer, MayUse};
 use crate::circles;
-use crate::workspace::{Failure, cargo, output_of};
-
-/// A package of the workspace, with the fields that this check needs.
-#[derive(Deserialize)]
-struct Package {
-    name: String,
-    dependencies: Vec<Dependency>,
-}
-
-#[derive(Deserialize)]
-struct Dependency {
-    name: String,
-    /// `None` for an ordinary dependency, otherwise `dev` or `build`.
-    kind: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Metadata {
-    packages: Vec<Package>,
-}
+use crate::members::{Dependency, Package, Workspace};
+use crate::workspace::Failure;
 
 /// Compares the table with the dependencies that cargo reports.
 pub(crate) fn run() -> Result<(), Failure> {
-    let output = output_of(&mut cargo(["metadata", "--format-version", "1", "--no-deps", "--locked"]))?;
-    let metadata: Metadata =
-        serde_json::from_str(&output).map_err(|error| Failure(format!("cargo metadata: {error}")))?;
-    let mut wrong = wrong_arrows(LAYERS, &metadata.packages);
+    let mut wrong = wrong_arrows(LAYERS, &Workspace::read()?.packages);
     wrong.extend(circles::findings()?);
     if wrong.is_empty() { Ok(()) } else { Err(Failure(format!("layers\n  {}", wrong.join("\n  ")))) }
 }
@@ -102,7 +79,11 @@ mod tests {
             name: (*name).to_owned(),
             kind: kind.map(str::to_owned),
         };
-        Package { name: name.to_owned(), dependencies: dependencies.iter().map(dependency).collect() }
+        Package {
+            name: name.to_owned(),
+            dependencies: dependencies.iter().map(dependency).collect(),
+            targets: Vec::new(),
+        }
     }
 
     #[track_caller]

@@ -5,19 +5,23 @@
 
 mod all_tests;
 mod bench;
+mod chosen_tests;
 mod ci;
 mod circles;
 mod cluster_test;
+mod code_size;
 mod conformance;
 mod dist;
 mod install;
 mod layers;
 mod lint;
+mod members;
 mod other_systems;
 mod packages;
 mod released;
 mod sim;
 mod site;
+mod soak;
 mod tidy;
 mod workspace;
 
@@ -38,6 +42,8 @@ enum Command {
     Install(install::InstallArguments),
     /// The quick tier of CI: format, lints, released interfaces and tests. `--full` adds real clients and simulations.
     Ci(ci::CiArguments),
+    /// Runs some tests with the flags and features of CI, so that both share what is built.
+    Test(chosen_tests::TestArguments),
     /// Holds the crates' dependencies against the table of allowed ones.
     Layers,
     /// Type-checks everything for macOS, and the client for Windows. Needs `rustup target add` for both.
@@ -46,6 +52,8 @@ enum Command {
     Packages,
     /// Fails if a released API, `.proto` file, flag, setting, metric or route has changed incompatibly.
     Released(released::ReleasedArguments),
+    /// Makes a release build, and fails if the server's code exceeds its budget.
+    CodeSize,
     /// Makes the files of a release: archive, Debian package, image, Helm chart, list of parts and checksums.
     Dist(dist::DistArguments),
     /// Builds the manual as a site with search, and checks its links. Needs mdBook.
@@ -59,6 +67,8 @@ enum Command {
     Bench(bench::BenchArguments),
     /// Runs the storage and replication core under seeded faults on virtual time.
     Sim(sim::SimArguments),
+    /// Runs fresh seeds of all simulated worlds for a given time, in an optimised build, and lists those that fail.
+    Soak(soak::SoakArguments),
     /// Hurts a cluster of real servers under load and reads back everything that was acknowledged.
     ClusterTest(cluster_test::ClusterTestArguments),
     /// Runs the unchanged Go client against fresh servers. Needs Go and `nats-server`.
@@ -81,6 +91,8 @@ fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
         Command::Install(arguments) => install::run(arguments),
         Command::Ci(arguments) => ci::run(&arguments),
+        Command::Test(arguments) => chosen_tests::run(&arguments),
+        Command::CodeSize => code_size::run(),
         Command::Layers => layers::run(),
         Command::OtherSystems => other_systems::run(),
         Command::Packages => packages::run(),
@@ -91,6 +103,7 @@ fn main() -> ExitCode {
         Command::Lint => lint::run(),
         Command::Bench(arguments) => bench::run(&arguments),
         Command::Sim(arguments) => sim::run(&arguments),
+        Command::Soak(arguments) => soak::run(&arguments),
         Command::ClusterTest(arguments) => cluster_test::run(&arguments),
         Command::Conformance { suite: None } => conformance::run(),
         Command::Conformance { suite: Some(conformance::Suite::Kafka(arguments)) } => {

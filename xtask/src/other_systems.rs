@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::workspace::{Failure, cargo, root, run as run_command, shown, target_directory};
+use crate::workspace::{Failure, plain_cargo, root, run as run_command, shown, target_directory};
 
 /// Names the folder of another Rust toolchain, for a machine that cannot add the targets to the usual one.
 const TOOLCHAIN_VARIABLE: &str = "OTHER_SYSTEMS_TOOLCHAIN";
@@ -32,11 +32,11 @@ pub(crate) fn run() -> Result<(), Failure> {
 }
 
 fn check_command(System { target, code }: &System) -> Result<Command, Failure> {
-    let mut check = cargo(["check", "--quiet", "--locked", "--target", target]);
+    let mut check = plain_cargo(["check", "--quiet", "--locked", "--target", target]);
     // In a folder of its own, it does not wait for other builds.
     let folder = target_directory()?.join("other-systems");
     check.args(*code).arg("--target-dir").arg(&folder);
-    check.env("RUSTFLAGS", "-D warnings").env_remove("RUSTC_WORKSPACE_WRAPPER");
+    check.env("RUSTFLAGS", "-D warnings");
     if let Some(toolchain) = std::env::var_os(TOOLCHAIN_VARIABLE).map(PathBuf::from) {
         check.env("RUSTC", toolchain.join("bin/rustc"));
     }

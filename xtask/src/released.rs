@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use crate::members::Workspace;
 use crate::workspace::{Failure, build_programs, cargo, root, run as run_command};
 
 /// The released crates, and those whose types they export again.
@@ -18,12 +19,14 @@ pub(crate) struct ReleasedArguments {
 /// Has rustdoc describe the crates, and runs the check.
 pub(crate) fn run(arguments: ReleasedArguments) -> Result<(), Failure> {
     let programs = build_programs(&["released", "liftbridged", "liftbridge"], false)?;
-    let mut describe = cargo(["doc", "--quiet", "--no-deps", "--locked", "--lib"]);
-    describe.args(DESCRIBED.iter().flat_map(|name| ["--package", name]));
-    // The flag has no other effect than that cargo does not take the JSON for the usual pages, or the reverse.
-    describe.env("RUSTDOC", root().join("tests/released/rustdoc-json.sh")).env("RUSTDOCFLAGS", "--cfg json");
+    let json_folder = programs.with_file_name("rustdoc-json");
+    // The files of an earlier run must not count. They may or may not be there.
+    let _ = std::fs::remove_dir_all(&json_folder);
+    let mut describe = cargo(["test", "--quiet", "--locked", "--doc"]);
+    describe.args(Workspace::read()?.selection_with_all_features(&DESCRIBED));
+    describe.env("RUSTDOC", root().join("tests/released/rustdoc-json.sh")).env("RUSTDOC_JSON_OUT", &json_folder);
     run_command(&mut describe)?;
     let mut check = Command::new(programs.join("released"));
-    check.arg("--rustdoc").arg(programs.with_file_name("doc")).arg("--programs").arg(&programs);
+    check.arg("--rustdoc").arg(json_folder).arg("--programs").arg(&programs);
     run_command(check.args(arguments.record.then_some("--record")))
 }

@@ -1,11 +1,12 @@
 //! Builds and starts the simulations of `tests/simulation`.
 
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{Args, ValueEnum};
 
-use crate::workspace::{Failure, build_programs, run as run_command};
+use crate::workspace::{Failure, build_programs, plain_cargo, run as run_command, target_directory};
 
 /// What is simulated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -24,7 +25,7 @@ pub(crate) enum World {
 }
 
 impl World {
-    fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Node => "node",
             Self::Cluster => "cluster",
@@ -40,34 +41,40 @@ impl World {
 pub(crate) struct SimArguments {
     /// What is simulated.
     #[arg(long, value_enum, default_value_t = World::All)]
-    pub(crate) world: World,
+    world: World,
     /// The first seed; a fresh one when left out.
     #[arg(long)]
-    pub(crate) seed: Option<u64>,
+    seed: Option<u64>,
     /// Steps of each run.
     #[arg(long, default_value_t = 1000)]
-    pub(crate) steps: u64,
+    steps: u64,
     /// How many seeds, counted up from the first.
-    #[arg(long, default_value_t = 1)]
-    pub(crate) seeds: u64,
-    /// Goes on with one seed after the other until it is stopped, or enough of them broke a rule.
-    #[arg(long, conflicts_with = "seeds")]
-    pub(crate) forever: bool,
-    /// Builds in release mode, for long runs.
-    #[arg(long)]
-    pub(crate) release: bool,
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
+    seeds: u64,
+    /// Uses the optimised build of `cargo xtask soak`, which takes longer to compile and is several times as fast.
+    #[arg(long, alias = "release")]
+    optimized: bool,
 }
 
 /// Runs the seeds. If one fails, it prints the seed, the step and the command that repeats the run.
 pub(crate) fn run(arguments: &SimArguments) -> Result<(), Failure> {
-    let seed = match arguments.seed {
-        Some(seed) => seed,
-        None => SystemTime::now().duration_since(UNIX_EPOCH).map_err(|error| Failure(error.to_string()))?.as_secs(),
-    };
-    let mut command = Command::new(build_programs(&["sim"], arguments.release)?.join("sim"));
-    let seeds = if arguments.forever { 0 } else { arguments.seeds };
-    let numbers = [("--seed", seed), ("--steps", arguments.steps), ("--seeds", seeds)];
+    let seed = arguments.seed.unwrap_or_else(fresh_seed);
+    let program = if arguments.optimized { build_optimized()? } else { build_programs(&["sim"], false)?.join("sim") };
+    let mut command = Command::new(program);
+    let numbers = [("--seed", seed), ("--steps", arguments.steps), ("--seeds", arguments.seeds)];
     command.args(["--world", arguments.world.name()]);
     command.args(numbers.iter().flat_map(|(name, number)| [(*name).to_owned(), number.to_string()]));
     run_command(&mut command)
+}
+
+/// The first of a range of seeds. No run tries a seed in each millisecond, so a later run begins beyond that range.
+pub(crate) fn fresh_seed() -> u64 {
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    since_epoch.as_secs() * 1000 + u64::from(since_epoch.subsec_millis())
+}
+
+/// Builds the simulator optimised, but with debug assertions and overflow checks. Returns the path of the program.
+pub(crate) fn build_optimized() -> Result<PathBuf, Failure> {
+    run_command(&mut plain_cargo(["build", "--locked", "--profile", "soak", "--package", "liftbridge-simulation"]))?;
+    Ok(target_directory()?.join("soak/sim"))
 }

@@ -19,12 +19,31 @@ pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask lies in the workspace's root").to_path_buf()
 }
 
-/// A `cargo` command with these arguments, which runs in the root directory. It uses the same cargo that started
-/// this program.
+/// The variable with the program through which cargo compiles our own crates.
+const WRAPPER: &str = "RUSTC_WORKSPACE_WRAPPER";
+
+/// A `cargo` command that compiles as CI does. So the commands of xtask and CI share what they have built.
 pub(crate) fn cargo<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command {
+    let mut command = plain_cargo(arguments);
+    compile_as_in_ci(&mut command);
+    command
+}
+
+/// Makes each cargo that this command starts lint our crates while it compiles them.
+pub(crate) fn compile_as_in_ci(command: &mut Command) {
+    command.env(WRAPPER, root().join("xtask/src/ci/compile-and-lint.sh"));
+    if cfg!(target_os = "linux") {
+        // The compiler is faster if its allocator uses huge pages.
+        command.env("MALLOC_CONF", "thp:always,metadata_thp:always");
+    }
+}
+
+/// A `cargo` command that compiles as a user does, in the root directory. It uses the same cargo that started this
+/// program.
+pub(crate) fn plain_cargo<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command {
     let program = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(program);
-    command.args(arguments).current_dir(root());
+    command.args(arguments).current_dir(root()).env_remove(WRAPPER);
     // Cargo has set these variables for this program. The build script of `ring` watches them. If they were passed
     // on, `ring` and every crate above it would be built again.
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
@@ -40,18 +59,25 @@ pub(crate) const PROGRAMS_BUILT: &str = "XTASK_PROGRAMS_BUILT";
 
 /// Builds the programs with these names, and returns the directory that holds them.
 pub(crate) fn build_programs(names: &[&str], release: bool) -> Result<PathBuf, Failure> {
-    let mut build = cargo(["build", "--locked", "--workspace"]);
+    let mut build = if release {
+        // The simulator would give tokio a clock that can be paused, and a measured server must have the one that
+        // users get.
+        plain_cargo(["build", "--locked", "--workspace", "--release", "--exclude", "liftbridge-simulation"])
+    } else {
+        // With `--examples`, cargo selects the same features as for `cargo test`, so the two share their libraries.
+        cargo(["build", "--locked", "--workspace", "--examples"])
+    };
     build.args(names.iter().flat_map(|name| ["--bin", name]));
-    // With `--examples`, cargo selects the same features as for `cargo test`, so the two share their libraries.
-    build.arg(if release { "--release" } else { "--examples" });
-    if release && !names.contains(&"sim") {
-        // It would give tokio a clock that can be paused, and a measured server must have the one that users get.
-        build.args(["--exclude", "liftbridge-simulation"]);
-    }
     if release || std::env::var_os(PROGRAMS_BUILT).is_none() {
         run(&mut build)?;
     }
     Ok(target_directory()?.join(if release { "release" } else { "debug" }))
+}
+
+/// Builds the three programs as `cargo build --release` does, and returns the directory that holds them.
+pub(crate) fn build_release() -> Result<PathBuf, Failure> {
+    run(&mut plain_cargo(["build", "--locked", "--release"]))?;
+    Ok(target_directory()?.join("release"))
 }
 
 /// The directory for cargo's output.

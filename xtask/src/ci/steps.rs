@@ -1,134 +1,33 @@
 //! The steps of CI: their tiers, and which of them run side by side.
 //!
 //! Tests with real servers wait about half of their time. So everything that only computes runs beside them, at the
-//! lowest priority: the build of the Rust tests, the lints and the simulation.
+//! lowest priority: the build of the Rust tests, the lints and the release build.
 
+use std::path::Path;
 use std::process::Command;
-use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::runner::{Lane, Step};
-use crate::conformance::{http, kafka, manual, mqtt, operations, pytest, readme, security};
-use crate::workspace::{Failure, build_programs, cargo, output_of, root, run as run_command, shown, target_directory};
-use crate::{
-    all_tests, cluster_test, conformance, dist, layers, lint, other_systems, packages, released, sim, site, tidy,
+use super::paths::{
+    ALL_LISTENERS, ARCHIVE, CLUSTER_TEST, DOCS, FOR_CONTRIBUTORS, FUZZ_AND_BENCHES, GO_CLIENTS, HTTP, HTTP_SUITE,
+    KAFKA, KAFKA_SUITE, LIBRARIES, MANUAL, MANUAL_SUITES, MQTT, MQTT_SUITE, OPERATIONS, OPERATIONS_SUITE, PACKAGING,
+    PLATFORMS, PYTEST, PYTHON_SUITES, Paths, README_COMMANDS, RUST_TESTS, SECURITY, SIMULATOR, SLOW_TESTS,
+    STATE_MACHINES, STORAGE,
 };
-
-// A step names some of these groups. It joins the quick tier if a changed path begins with one of their prefixes.
-const STORAGE: &[&str] = &[
-    "crates/boxed/",
-    "crates/types/",
-    "crates/commitlog/",
-    "crates/replication/",
-    "crates/partition/",
-    "crates/metadata-raft/",
-    "crates/broker/",
-    "crates/peer/",
-];
-const STATE_MACHINES: &[&str] = &[
-    "crates/coordinator/",
-    "crates/groups/",
-    "crates/transactions/",
-    "crates/queues/",
-    "crates/schemas/",
-    "crates/links/",
-];
-const ARCHIVE: &[&str] = &["crates/tiered-storage/", "crates/object-stores/"];
-const SIMULATOR: &[&str] = &["tests/simulation/", "tests/dice/", "tests/mqtt-client/"];
-const SLOW_TESTS: &[&str] = &["tests/src/", "tests/tests/system/", "crates/http/", "crates/listener/", "crates/nats/"];
-const CLUSTER_TEST: &[&str] = &["tests/src/cluster_test", "tests/src/bin/cluster_test.rs", "crates/client/"];
-const ALL_LISTENERS: &[&str] = &["crates/server/", "crates/gate/", "crates/listener-core/"];
-const PYTEST: &[&str] = &["conformance/common/", "xtask/src/conformance"];
-const KAFKA: &[&str] = &[
-    "crates/kafka/",
-    "crates/kafka-codec/",
-    "crates/kafka-bridge/",
-    "crates/registry-client/",
-    "crates/broker/src/kafka",
-    "crates/http/src/registry",
-    "conformance/kafka/",
-];
-const HTTP: &[&str] = &["crates/http/", "crates/ingest-formats/", "crates/listener/", "conformance/http/"];
-const MQTT: &[&str] = &["crates/mqtt", "crates/subject-tree/", "crates/broker/src/mqtt", "conformance/mqtt/"];
-const SECURITY: &[&str] = &[
-    "crates/auth/",
-    "crates/access-wire/",
-    "crates/audit/",
-    "crates/gate/",
-    "crates/errors/",
-    "crates/listener/",
-    "crates/policy-file/",
-    "crates/pool/",
-    "crates/tls/",
-    "crates/user-stores/",
-    "conformance/security/",
-    "conformance/go/security/",
-];
-const OPERATIONS: &[&str] = &[
-    "crates/server-api/",
-    "crates/server/",
-    "crates/diagnostics/",
-    "crates/trace/",
-    "crates/otlp/",
-    "crates/tables/",
-    "crates/log-tools/",
-    "crates/go-directory/",
-    "crates/version/",
-    "crates/http/src/console",
-    "bins/",
-    "crates/cli/",
-    "ops/",
-    "compose",
-    "Dockerfile",
-    "docs/docker.md",
-    "conformance/operations/",
-];
-const GO_CLIENTS: &[&str] = &[
-    "crates/server-api/",
-    "crates/nats/",
-    "crates/broker/",
-    "proto/",
-    "conformance/go/",
-    "tests/src/bin/go_conformance.rs",
-];
-const README_COMMANDS: &[&str] = &[
-    "README.md",
-    "docs/grpc.md",
-    "bins/",
-    "crates/cli/",
-    "xtask/install/",
-    "crates/client/examples/",
-    "conformance/readme/",
-];
-const MANUAL: &[&str] = &["docs/", "examples/", "bins/", "crates/cli/", "conformance/manual/"];
-const LIBRARIES: &[&str] = &[
-    "crates/client/",
-    "crates/commitlog/",
-    "crates/types/",
-    "crates/auth/",
-    "crates/access-wire/",
-    "crates/tls/",
-    "proto/",
-];
-const PLATFORMS: &[&str] =
-    &["bins/", "crates/cli/", "crates/partition/src/platform", "crates/server/", "xtask/src/other_systems"];
-
-/// Some seeds of one simulated world.
-struct Simulation {
-    world: sim::World,
-    seeds: u64,
-    steps: u64,
-}
-
-/// The seeds are new in every run, so over time the runs cover more and more of them.
-const SIMULATIONS: [Simulation; 4] = [
-    Simulation { world: sim::World::Node, seeds: 200, steps: 400 },
-    Simulation { world: sim::World::Cluster, seeds: 10, steps: 600 },
-    Simulation { world: sim::World::Federation, seeds: 10, steps: 600 },
-    Simulation { world: sim::World::Mqtt, seeds: 6, steps: 400 },
-];
+use super::step::{Lane, Step};
+use crate::conformance::{http, kafka, manual, mqtt, operations, pytest, readme, security};
+use crate::workspace::{
+    Failure, build_programs, build_release, cargo, output_of, root, run as run_command, shown, target_directory,
+};
+use crate::{
+    all_tests, cluster_test, code_size, conformance, dist, layers, lint, other_systems, packages, released, site, tidy,
+};
 
 /// The duration of the cluster test in every run, in seconds. Its schedule of faults is new each time.
 const CLUSTER_SECONDS: u64 = 30;
+
+// What whole kinds of steps never read.
+const UNREAD_BY_COMPILERS: &[Paths] = &[DOCS, FOR_CONTRIBUTORS, PYTHON_SUITES];
+const UNREAD_BY_RUST_PROGRAMS: &[Paths] = &[DOCS, FOR_CONTRIBUTORS, PYTHON_SUITES, RUST_TESTS];
+const UNREAD_BY_MANUAL_SUITES: &[Paths] = &[FOR_CONTRIBUTORS, RUST_TESTS, HTTP_SUITE, MQTT_SUITE, OPERATIONS_SUITE];
 
 /// All other steps need these. Downloads overlap with the build.
 pub(super) const PREPARATION: &[Lane] = &[
@@ -147,29 +46,35 @@ pub(super) const PREPARATION: &[Lane] = &[
 
 /// These need the server's usual ports, and the README's commands need cargo's lock. So they run before all others.
 pub(super) const README: &[Lane] = &[&[
-    Step::full("conformance-readme", &[README_COMMANDS], || done(readme::run(&Default::default()))).needing(&["kcat"]),
-    Step::full("conformance-manual", &[MANUAL], || done(manual::run(&Default::default()))).needing(&[
-        "kcat",
-        "mosquitto_pub",
-        "mvn",
-    ]),
+    Step::full("conformance-readme", &[README_COMMANDS], || done(readme::run(&Default::default())))
+        .needing(&["kcat"])
+        .never_reading(UNREAD_BY_MANUAL_SUITES),
+    Step::full("conformance-manual", &[MANUAL], || done(manual::run(&Default::default())))
+        .needing(&["kcat", "mosquitto_pub", "mvn"])
+        .never_reading(UNREAD_BY_MANUAL_SUITES),
 ]];
 
-/// The steps that may be delayed. Those that need cargo's lock share a lane.
+/// The steps that may be delayed. Those that need cargo's lock for the dev profile share a lane.
 pub(super) const BACKGROUND: &[Lane] = &[
     &[
         Step::quick("build-tests", || done(run_cargo(&["build", "--workspace", "--tests", "--examples", "--locked"]))),
         Step::quick("released", || done(released::run(Default::default()))),
-        Step::full("clippy", &[&["fuzz/"]], clippy),
-        Step::full("docs", &[LIBRARIES], docs),
-        Step::full("packages", &[LIBRARIES], || done(packages::run())),
+        Step::release("clippy", &[FUZZ_AND_BENCHES], clippy).never_reading(UNREAD_BY_COMPILERS),
+        Step::release("docs", &[LIBRARIES], docs).never_reading(UNREAD_BY_COMPILERS),
+        Step::release("packages", &[LIBRARIES], || done(packages::run())).never_reading(UNREAD_BY_RUST_PROGRAMS),
     ],
     &[
         Step::quick("dependencies", dependencies).needing(&["cargo-deny"]),
         Step::quick("lint", || done(lint::run())).needing(&["actionlint", "shellcheck"]),
-        Step::full("simulation", &[STORAGE, STATE_MACHINES, ARCHIVE, MQTT, SIMULATOR], || done(fresh_simulation())),
-        Step::full("other-systems", &[PLATFORMS, LIBRARIES], || done(other_systems::run())).needing(&["rust-targets"]),
-        Step::full("dist", &[&["xtask/src/dist", "ops/"]], pack_and_try).needing(&["buildah", "helm"]),
+        Step::release("other-systems", &[PLATFORMS, LIBRARIES], || done(other_systems::run()))
+            .needing(&["rust-targets"])
+            .never_reading(UNREAD_BY_COMPILERS),
+        Step::release("dist", &[PACKAGING], pack_dev_build)
+            .needing(&["buildah", "helm"])
+            .never_reading(UNREAD_BY_RUST_PROGRAMS),
+        // No path pulls these in, because they need a release build.
+        Step::release("code-size", &[], || done(code_size::run())),
+        Step::release("release-archive", &[], pack_release_build).needing(&["buildah", "helm"]),
     ],
 ];
 
@@ -191,36 +96,78 @@ pub(super) const STAGES: &[&[Lane]] = &[
             "mosquitto_pub",
             "promtool",
             "systemd-analyze",
-        ])],
+        ])
+        .never_reading(&[FOR_CONTRIBUTORS, RUST_TESTS, HTTP_SUITE, KAFKA_SUITE, MANUAL_SUITES, MQTT_SUITE])],
         &[
             Step::full("conformance-kafka", &[ALL_LISTENERS, KAFKA, STATE_MACHINES, PYTEST], || {
                 done(kafka::run(&Default::default()))
             })
-            .needing(&["kcat", "mosquitto_pub", "mvn", "postgresql"]),
-            Step::full("cluster-weather", &[STORAGE, CLUSTER_TEST], || done(short_cluster_test("weather", None))),
+            .needing(&["kcat", "mosquitto_pub", "mvn", "postgresql"])
+            .never_reading(&[
+                FOR_CONTRIBUTORS,
+                RUST_TESTS,
+                HTTP_SUITE,
+                MANUAL_SUITES,
+                MQTT_SUITE,
+                OPERATIONS_SUITE,
+            ]),
+            Step::full("cluster-weather", &[STORAGE, CLUSTER_TEST], || done(short_cluster_test("weather", None)))
+                .never_reading(UNREAD_BY_RUST_PROGRAMS),
         ],
         &[
             Step::full("conformance-http", &[ALL_LISTENERS, HTTP, PYTEST], || done(http::run(&Default::default())))
-                .needing(&["chromium"]),
+                .needing(&["chromium"])
+                .never_reading(&[
+                    FOR_CONTRIBUTORS,
+                    RUST_TESTS,
+                    KAFKA_SUITE,
+                    MANUAL_SUITES,
+                    MQTT_SUITE,
+                    OPERATIONS_SUITE,
+                ]),
             Step::full("conformance-security", &[ALL_LISTENERS, SECURITY, PYTEST], || done(security::run_in_ci()))
-                .needing(&["kcat", "postgresql", "slapd"]),
+                .needing(&["kcat", "postgresql", "slapd"])
+                .never_reading(&[
+                    DOCS,
+                    FOR_CONTRIBUTORS,
+                    RUST_TESTS,
+                    HTTP_SUITE,
+                    KAFKA_SUITE,
+                    MANUAL_SUITES,
+                    MQTT_SUITE,
+                    OPERATIONS_SUITE,
+                ]),
             Step::full("conformance-mqtt", &[ALL_LISTENERS, MQTT, PYTEST], || done(mqtt::run(&Default::default())))
-                .needing(&["kcat", "mosquitto", "mosquitto_pub"]),
+                .needing(&["kcat", "mosquitto", "mosquitto_pub"])
+                .never_reading(&[
+                    DOCS,
+                    FOR_CONTRIBUTORS,
+                    RUST_TESTS,
+                    HTTP_SUITE,
+                    KAFKA_SUITE,
+                    MANUAL_SUITES,
+                    OPERATIONS_SUITE,
+                ]),
         ],
     ],
     &[&[
         // These run for a fixed time. Beside other tests they would get fewer messages and faults done.
-        Step::full("cluster-faults", &[STORAGE, CLUSTER_TEST], || done(short_cluster_test("all", Some("local")))),
+        Step::full("cluster-faults", &[STORAGE, CLUSTER_TEST], || done(short_cluster_test("all", Some("local"))))
+            .never_reading(UNREAD_BY_RUST_PROGRAMS),
         Step::full("cluster-tiered", &[STORAGE, ARCHIVE, CLUSTER_TEST], || {
             done(short_cluster_test("all", Some("tiered")))
-        }),
+        })
+        .never_reading(UNREAD_BY_RUST_PROGRAMS),
         // Cargo waits here if `build-tests` has not ended yet.
-        Step::quick("tests", all_tests::run).needing(&["nats-server"]),
-        Step::full("slow-tests", &[STORAGE, STATE_MACHINES, ARCHIVE, SIMULATOR, SLOW_TESTS], all_tests::run_slow)
-            .needing(&["nats-server"]),
+        Step::quick("tests", all_tests::run).needing(&["nats-server"]).never_reading(&[PYTHON_SUITES]),
+        // These include the fixed seeds of the simulated clusters. `cargo xtask soak` runs fresh ones.
+        Step::full("slow-tests", &[STORAGE, STATE_MACHINES, ARCHIVE, MQTT, SIMULATOR, SLOW_TESTS], all_tests::run_slow)
+            .needing(&["nats-server"])
+            .never_reading(&[FOR_CONTRIBUTORS, PYTHON_SUITES]),
         // It accepts no refusal, and a server that waits too long for a processor or the disk loses its lease.
         Step::full("conformance-go", &[ALL_LISTENERS, GO_CLIENTS], || done(conformance::run()))
-            .needing(&["nats-server"]),
+            .needing(&["nats-server"])
+            .never_reading(UNREAD_BY_RUST_PROGRAMS),
     ]],
 ];
 
@@ -235,10 +182,10 @@ pub(super) fn named(name: &str) -> Result<&'static Step, Failure> {
     })
 }
 
-/// The builds have linted all other code. The feature adds the fuzz targets, which no other step compiles.
+/// The builds have linted all other code, but they compile neither the fuzz targets nor Criterion's benchmarks.
 fn clippy() -> Result<String, Failure> {
-    let all = ["clippy", "--quiet", "--workspace", "--all-targets", "--features", "liftbridge-fuzz/check"];
-    done(run_cargo(&[&all[..], &["--locked", "--", "-D", "warnings"]].concat()))
+    let targets = ["--workspace", "--bins", "--bench", "*", "--features", "liftbridge-fuzz/check"];
+    done(run_cargo(&[&["clippy", "--quiet", "--locked"], &targets[..], &["--", "-D", "warnings"]].concat()))
 }
 
 fn docs() -> Result<String, Failure> {
@@ -249,12 +196,28 @@ fn docs() -> Result<String, Failure> {
     done(run_command(command.env("RUSTDOCFLAGS", "-D warnings")))
 }
 
-/// Packs the programs that are built already, because an optimised build would take longer than the rest of CI.
-fn pack_and_try() -> Result<String, Failure> {
-    let out = target_directory()?.join("ci/dist");
+/// Packs the programs that are built already, so that a change of the packages needs no release build.
+fn pack_dev_build() -> Result<String, Failure> {
+    pack_and_try(&build_programs(&["liftbridged", "liftbridge-admin", "liftbridge"], false)?, "dist")
+}
+
+fn pack_release_build() -> Result<String, Failure> {
+    let programs = build_release()?;
+    // The other tests have dev builds, which do not name their commit.
+    let commit = output_of(Command::new("git").args(["rev-parse", "HEAD"]).current_dir(root()))?;
+    let version = output_of(Command::new(programs.join("liftbridged")).arg("--version"))?;
+    if !commit.get(..8).is_some_and(|digits| version.contains(digits)) {
+        return Err(Failure(format!("`{}` does not name the commit {}", version.trim(), commit.trim())));
+    }
+    pack_and_try(&programs, "release-archive")
+}
+
+/// Packs the programs into this folder of `target/ci`, and runs the demo from the archive.
+fn pack_and_try(programs: &Path, folder: &str) -> Result<String, Failure> {
+    let out = target_directory()?.join("ci").join(folder);
     // The folder of an earlier run may or may not be there.
     let _ = std::fs::remove_dir_all(&out);
-    let archive = dist::pack(&build_programs(&["liftbridged", "liftbridge-admin", "liftbridge"], false)?, &out)?;
+    let archive = dist::pack(programs, &out)?;
     done(run_command(Command::new(root().join(".ci/try-archive")).arg(archive)))
 }
 
@@ -287,16 +250,6 @@ fn short_cluster_test(scenario: &str, storage: Option<&str>) -> Result<(), Failu
     })
 }
 
-fn fresh_simulation() -> Result<(), Failure> {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).map_err(|error| Failure(error.to_string()))?;
-    let seed = since_epoch.as_secs();
-    for Simulation { world, seeds, steps } in SIMULATIONS {
-        println!("    {world:?}: seeds {seed}..{}", seed + seeds);
-        sim::run(&sim::SimArguments { world, seed: Some(seed), steps, seeds, forever: false, release: false })?;
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -313,10 +266,29 @@ mod tests {
     /// After a rename, a prefix would silently stop pulling in its suite.
     #[test]
     fn each_prefix_matches_a_path() {
-        for prefix in all().flat_map(Step::path_prefixes) {
+        for prefix in all().flat_map(|step| step.pulling_prefixes().chain(step.unread_prefixes())) {
             let (folder, start) = prefix.rsplit_once('/').unwrap_or(("", prefix));
             let mut entries = fs::read_dir(root().join(folder)).into_iter().flatten().flatten();
             assert!(entries.any(|entry| entry.file_name().to_string_lossy().starts_with(start)), "{prefix}");
+        }
+    }
+
+    /// A suite names a file by a text such as `"docs/http.md"`, and imports another suite by `../kafka`.
+    #[test]
+    fn no_suite_names_a_path_that_it_is_said_never_to_read() {
+        for step in all() {
+            let Some(suite) = step.name.strip_prefix("conformance-") else { continue };
+            for prefix in step.unread_prefixes().map(|prefix| prefix.trim_end_matches('/')) {
+                let mut grep = Command::new("git");
+                grep.args(["grep", "--untracked", "--fixed-strings", "-e", &format!("\"{prefix}")]);
+                if let Some(other_suite) = prefix.strip_prefix("conformance/") {
+                    grep.args(["-e", &format!("../{other_suite}")]);
+                }
+                grep.args(["--", &format!("conformance/{suite}"), "conformance/common", ":!*.md"]).current_dir(root());
+                let found = grep.output().unwrap();
+                let lines = String::from_utf8_lossy(&found.stdout);
+                assert_eq!(found.status.code(), Some(1), "`{}` reads `{prefix}`:\n{lines}", step.name);
+            }
         }
     }
 }

@@ -7,7 +7,7 @@ use std::process::Command;
 use clap::Args;
 
 use super::pytest;
-use crate::workspace::{Failure, build_programs, cargo, root, run as run_command};
+use crate::workspace::{Failure, build_programs, plain_cargo, root, run as run_command};
 
 const SUITE: &str = "operations";
 
@@ -62,7 +62,7 @@ pub(crate) fn upgrade(UpgradeArguments { from }: &UpgradeArguments) -> Result<()
     // With the times of their commit, cargo would take the files for older than a build of another release.
     run_command(Command::new("tar").args(["--extract", "--touch", "--file"]).arg(&archive).current_dir(&source))?;
     let target = folder.join("old-target");
-    let mut build = cargo(["build", "--locked", "-p", "liftbridged", "-p", "liftbridge-admin", "--target-dir"]);
+    let mut build = plain_cargo(["build", "--locked", "-p", "liftbridged", "-p", "liftbridge-admin", "--target-dir"]);
     run_command(build.arg(&target).current_dir(&source))?;
     pytest.args(["test_upgrades.py", "test_transactions.py", "test_balancing.py::test_wait_needs_no_list_of_moves"]);
     run_command(pytest.env("LIFTBRIDGE_OLD_PROGRAMS", target.join("debug")))

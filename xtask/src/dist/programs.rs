@@ -7,7 +7,7 @@ use super::files::{copy, create_folder, write};
 use super::parts::Metadata;
 use super::release::{Release, VERSION};
 use super::target::Target;
-use crate::workspace::{Failure, cargo, output_of, root, run};
+use crate::workspace::{Failure, output_of, plain_cargo, root, run};
 
 /// Each program is in the crate of the same name.
 pub(super) const PROGRAMS: [&str; 3] = ["liftbridged", "liftbridge-admin", "liftbridge"];
@@ -32,7 +32,7 @@ pub(super) fn build(release: &Release) -> Result<PathBuf, Failure> {
     flags.extend(prefixes.iter().map(|prefix| format!("--remap-path-prefix={prefix}")));
 
     // Without `--target`, the flags would also apply to macros, which cannot be static.
-    let mut build = cargo(["build", "--locked", "--profile", "dist", "--target", target.triple()]);
+    let mut build = plain_cargo(["build", "--locked", "--profile", "dist", "--target", target.triple()]);
     build.args(PROGRAMS.iter().flat_map(|name| ["--package", name]));
     // This form of `RUSTFLAGS` allows spaces in paths.
     build.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));

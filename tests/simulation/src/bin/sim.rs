@@ -1,4 +1,4 @@
-//! Runs the simulations with a range of seeds. `cargo xtask sim` starts this program.
+//! Runs the simulations with a range of seeds. `cargo xtask sim` and `cargo xtask soak` start this program.
 //!
 //! Each seed of a cluster has a process to itself, and that process takes its random bytes from the seed. The servers
 //! draw on them for ids and timeouts, and so do hash maps and tokio, which no parameter reaches.
@@ -108,7 +108,7 @@ fn log_as_asked() -> Result<(), String> {
 }
 
 fn simulate(arguments: &[String]) -> Result<(), String> {
-    let usage = "usage: sim --world node|cluster|federation|mqtt|all --seed N --steps M --seeds K (0 = for ever)";
+    let usage = "usage: sim --world node|cluster|federation|mqtt|all --seed N --steps M --seeds K";
     let value = |name: &str| arguments.iter().skip_while(|argument| *argument != name).nth(1).ok_or(usage);
     let number = |name: &str| value(name)?.parse::<u64>().map_err(|_| usage);
     let (first, steps) = (number("--seed")?, number("--steps")?);
@@ -121,6 +121,7 @@ fn simulate(arguments: &[String]) -> Result<(), String> {
         "federation" => &[WorldKind::Federation],
         "mqtt" => &[WorldKind::Mqtt],
         "all" => &[WorldKind::Node, WorldKind::Cluster, WorldKind::Federation, WorldKind::Mqtt],
+        "one-node" => return tell_parent(run(first, steps)),
         "one-cluster" => return tell_parent(run_cluster(first, steps)),
         "one-federation" => return tell_parent(run_federation(first, steps)),
         "one-mqtt" => {
@@ -132,7 +133,7 @@ fn simulate(arguments: &[String]) -> Result<(), String> {
     let seeds = number("--seeds")?;
     let new = |&world: &WorldKind| Runs { world, first, steps, tried: 0, failures: 0, sum: Summary::default() };
     let mut runs: Vec<Runs> = worlds.iter().map(new).collect();
-    let goes_on = |runs: &Runs| (seeds == 0 || runs.tried < seeds) && runs.failures < FAILURES_MAX;
+    let goes_on = |runs: &Runs| runs.tried < seeds && runs.failures < FAILURES_MAX;
     while runs.iter().any(goes_on) {
         runs.iter_mut().filter(|runs| goes_on(runs)).for_each(Runs::go_on);
     }

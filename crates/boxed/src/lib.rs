@@ -66,10 +66,12 @@ fn boxed_signature(original: &Signature) -> Result<Signature, Error> {
         ReturnType::Default => quote!(()),
         ReturnType::Type(_, output) => quote!(#output),
     };
+    // This is `output` itself, written so that it implies `Self: 'call`. A `where` clause would say the same, but the
+    // compiler does not share its proofs of `Send` between methods that have one, and takes several times as long.
+    let output = quote!(<::std::result::Result<#output, &#call Self> as ::std::iter::IntoIterator>::Item);
     let future = quote!(dyn ::std::future::Future<Output = #output> + ::std::marker::Send + #call);
     signature.output = parse_quote!(-> ::std::pin::Pin<::std::boxed::Box<#future>>);
     signature.generics = parse_quote!(<#call>);
-    signature.generics.where_clause = Some(parse_quote!(where Self: #call));
     Ok(signature)
 }
 
@@ -149,9 +151,10 @@ mod tests {
             fn find<'call>(
                 &'call mut self, need: Need<'call>, argument_2: &'call dyn Fn(&str), name: &'static str
             ) -> ::std::pin::Pin<::std::boxed::Box<
-                dyn ::std::future::Future<Output = &'call str> + ::std::marker::Send + 'call
+                dyn ::std::future::Future<
+                    Output = <::std::result::Result<&'call str, &'call Self> as ::std::iter::IntoIterator>::Item
+                > + ::std::marker::Send + 'call
             >>
-            where Self: 'call
         };
         assert_eq!(quote!(#signature).to_string(), quote!(#expected).to_string());
         assert_eq!(names, ["self", "need", "argument_2", "name"]);

@@ -196,7 +196,6 @@ impl Caller {
     ///
     /// # Errors
     /// See [`QueueRefusal`].
-    #[boxed]
     pub async fn find_queue(&self, broker: &Broker, name: &str) -> Result<Arc<Queue>, QueueRefusal> {
         self.check_first(to_join(name))?;
         Ok(broker.queues().find(name).await?)
@@ -215,7 +214,6 @@ impl Caller {
     ///
     /// # Errors
     /// See [`QueueRefusal`].
-    #[boxed]
     pub async fn use_queue(&self, broker: &Broker, name: &str) -> Result<Authorized<UseQueue>, QueueRefusal> {
         Ok(self.admit(UseQueue(self.find_queue(broker, name).await?))?)
     }

@@ -107,15 +107,19 @@ impl HeldSession {
     ///
     /// # Errors
     /// When the connection has lost its session, or may have.
-    #[boxed]
     pub async fn check_may_publish(&mut self, key: &SessionKey) -> Result<(), MqttError> {
         let now = Instant::now();
         let is_cut_off = *self.eviction.borrow() == Some(Eviction::CutOff);
         if is_cut_off || self.broker.node.mqtt_connections.pauses.read().has_any_since(self.confirmed_at, now) {
-            with_retries(|| self.broker.mqtt().check_may_publish(key.clone(), self.connection.clone())).await?;
+            self.confirm_session(key).await?;
             self.confirmed_at = now;
         }
         Ok(())
+    }
+
+    #[boxed]
+    async fn confirm_session(&self, key: &SessionKey) -> Result<(), MqttError> {
+        with_retries(|| self.broker.mqtt().check_may_publish(key.clone(), self.connection.clone())).await.map(drop)
     }
 
     /// Stores the state. Of several saves, the one that was made last counts, in whichever order they run.

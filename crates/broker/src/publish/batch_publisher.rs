@@ -188,7 +188,6 @@ impl BatchPublisher {
     ///
     /// # Errors
     /// When the client may not write in that transaction now.
-    #[boxed]
     pub async fn join(&self, producer: Producer) -> Result<(), PublishError> {
         self.broker
             .publishing()

@@ -40,9 +40,7 @@ impl RowSchema {
         let may_be_old = caller.broker.schemas().is_outside() && !plan.drops_extra;
         let age_max = if may_be_old { VERSION_AGE_MAX } else { Duration::ZERO };
         let encoder = match checker.as_mut().filter(|_| layout.format() != Format::Raw) {
-            Some(checker) => {
-                Box::pin(checker.encoder(&plan.schema, age_max)).await.map_err(|error| Refusal::from(&error))?
-            }
+            Some(checker) => checker.encoder(&plan.schema, age_max).await.map_err(|error| Refusal::from(&error))?,
             None => None,
         };
         let only_counts = checker.as_ref().is_some_and(SchemaChecker::only_counts);
@@ -128,7 +126,7 @@ impl RowSchema {
     async fn dry_run(&mut self, parser: &mut Parser, row: &mut RoutedRow) -> Result<(), Refusal> {
         let Some(checker) = &mut self.checker else { return Ok(()) };
         let Ok((_, message)) = &*row else { return Box::pin(self.confirm_encoder()).await };
-        match Box::pin(checker.dry_run(message)).await {
+        match checker.dry_run(message).await {
             Ok(()) => {}
             Err(PublishError::Schema { reason }) => *row = Err(parser.refuse_last(reason)),
             Err(error) => return Err((&error).into()),

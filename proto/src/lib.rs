@@ -1,7 +1,7 @@
 //! Generated code for the messages on the network and on disk: the Liftbridge API (package `proto`, service `API`),
 //! and this project's own messages (package `liftbridge.v1`).
 //!
-//! `cargo test -p liftbridge-proto` generates `src/generated` from the `.proto` files. The result is in the
+//! `cargo xtask test proto` generates `src/generated` from the `.proto` files. The result is in the
 //! repository, so that a build of the server needs no protobuf compiler.
 //!
 //! The crate contains only message layouts, their encodings and constants. `server-api` and `client` convert these

@@ -2,7 +2,8 @@
 //!
 //! tonic's transport is generic over both messages, so it would be compiled again for each of more than a hundred
 //! RPCs, in servers and in clients. The generated code calls this module instead: see `tests/generated.rs`. The bytes
-//! on the wire and the errors are those of tonic's own codec.
+//! on the wire are those of tonic's own codec. A malformed message gets the same error too, but only once its sender
+//! has ended the stream.
 
 use bytes::{Buf as _, Bytes};
 use prost::Message;
@@ -117,5 +118,42 @@ impl UnaryService<Bytes> for UntypedService {
 
     fn call(&mut self, request: Request<Bytes>) -> Answering {
         self.0(request).unwrap_or_else(|refusal| Box::pin(std::future::ready(Err(refusal))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Poll, Waker};
+
+    use tonic::Code;
+
+    use super::*;
+
+    /// Refuses each request with its text.
+    struct Refuser;
+
+    impl UnaryService<String> for Refuser {
+        type Response = ();
+        type Future = std::future::Ready<Result<Response<()>, Status>>;
+
+        fn call(&mut self, request: Request<String>) -> Self::Future {
+            std::future::ready(Err(Status::not_found(request.into_inner())))
+        }
+    }
+
+    fn refusal_of(request: &'static [u8]) -> Status {
+        let mut answering = UntypedService::new(Refuser).call(Request::new(Bytes::from_static(request)));
+        match answering.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(Err(status)) => status,
+            _ => panic!("the request is not refused"),
+        }
+    }
+
+    #[test]
+    fn only_a_well_formed_request_reaches_the_handler() {
+        assert_eq!(refusal_of(b"\x0A\x03tea").message(), "tea");
+        let malformed = refusal_of(b"\x0A\x04tea");
+        assert_eq!(malformed.code(), Code::Internal);
+        assert!(malformed.message().starts_with("failed to decode Protobuf message"), "{malformed}");
     }
 }

@@ -32,7 +32,7 @@ pub(crate) struct CiArguments {
     /// Run only these steps, one after the other. An unknown name prints them.
     #[arg(conflicts_with_all = ["full", "release", "base", "resume", "list", "list_programs"])]
     steps: Vec<String>,
-    /// Run the full tier. Without `--base`, it compares with `origin/main`, or else with `HEAD`.
+    /// Run the full tier. Without `--base`, it compares with `origin/main`.
     #[arg(long)]
     full: bool,
     /// Run the release tier, which has every step.

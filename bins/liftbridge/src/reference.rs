@@ -10,7 +10,7 @@ use liftbridge_cli::{Arguments, commands_behind};
 const INTRODUCTION: &str = "\
 # Commands
 
-<!-- `cargo test -p liftbridge` writes this page from the help texts. -->
+<!-- `cargo xtask test liftbridge` writes this page from the help texts. -->
 
 `liftbridge-admin COMMAND` and `liftbridge admin COMMAND` are the same. `liftbridge server` starts `liftbridged`, whose flags are in
 [configuration.md](configuration.md#flags). Each command has `--help`.

@@ -61,6 +61,7 @@ impl InProcessServer {
         let (config, listed) = arguments.configure().map_err(|mistakes| failed(&mistakes[0]))?;
         let ((stop, asked_to_stop), (listening, addresses)) = (unbounded_channel(), mpsc::channel());
         let supervisor = Supervisor::Caller { asked_to_stop, listening };
+        // Only a program knows the commit of its build, so this server shows none.
         let serve = move || process::run(config, listed, arguments, supervisor, None).map_err(|error| failed(&error));
         let thread =
             thread::Builder::new().name("liftbridged".to_owned()).spawn(serve).map_err(|error| failed(&error))?;

@@ -13,8 +13,21 @@ use super::step::Step;
 use crate::workspace::{Failure, output_of};
 
 /// The beginnings of the variables that change what is built, or which tests run.
-const VARIABLES: [&str; 8] =
-    ["CALLS", "CARGO_BUILD_", "CARGO_PROFILE_", "LIFTBRIDGE_", "MISBEHAVING", "PROPTEST_", "PYTEST_", "RUSTFLAGS"];
+const VARIABLES: &[&str] = &[
+    "CALLS",
+    "CARGO_BUILD_",
+    "CARGO_ENCODED_RUSTFLAGS",
+    "CARGO_PROFILE_",
+    "COPY_JOB_",
+    "FEATURES_SEEDS",
+    "LIFTBRIDGE_",
+    "MISBEHAVING",
+    "PROPTEST_",
+    "PYTEST_",
+    "RECORD",
+    "RUSTFLAGS",
+    "SEED",
+];
 
 /// How many paths one command line gets.
 const PATHS_PER_COMMAND: usize = 500;

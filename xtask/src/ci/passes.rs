@@ -81,7 +81,8 @@ impl Passes {
         }
         let inputs = Inputs::read(&self.work_tree)?;
         // After an edit during the run, the step may have seen old programs and new files. That proves neither state.
-        if inputs.change_since(&self.at_start, step).is_some() {
+        if let Some(input) = inputs.change_since(&self.at_start, step) {
+            println!("... `--resume` will repeat {}, because {input} has changed during this run", step.name);
             return Ok(());
         }
         let file = self.file_of(step);

@@ -103,8 +103,17 @@ pub(super) const LIBRARIES: Paths = &[
 ];
 pub(super) const PLATFORMS: Paths =
     &["bins/", "crates/cli/", "crates/partition/src/platform", "crates/server/", "xtask/src/other_systems"];
-pub(super) const FUZZ_AND_BENCHES: Paths = &["fuzz/", "crates/commitlog/benches/"];
-pub(super) const PACKAGING: Paths = &["xtask/src/dist", "ops/", ".ci/try-archive"];
+/// Some fuzz targets compile source files of the listeners as their own modules.
+pub(super) const FUZZ_AND_BENCHES: Paths = &[
+    "fuzz/",
+    "crates/commitlog/benches/",
+    "crates/nats/src/endpoint",
+    "crates/nats/src/envelope",
+    "crates/nats/src/words",
+    "crates/server-api/src/grpc",
+    "crates/server/src/lib.rs",
+];
+pub(super) const PACKAGING: Paths = &["xtask/src/dist", "ops/", ".ci/try-archive", "bins/liftbridge/"];
 
 // `--resume` skips a step if only groups that it never reads have changed. A step may name such a group only if no
 // file in it can change its result.

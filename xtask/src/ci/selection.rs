@@ -19,7 +19,11 @@ pub(super) struct Selection {
 impl Selection {
     /// A tier, with the steps for all paths that differ from the commit `base`. The full tier always has a base.
     pub(super) fn new(tier: Tier, base: Option<&str>) -> Result<Self, Failure> {
-        let base = base.map(str::to_owned).or_else(|| (tier == Tier::Full).then(start_of_branch));
+        let base = match base {
+            Some(base) => Some(base.to_owned()),
+            None if tier == Tier::Full => Some(start_of_branch()?),
+            None => None,
+        };
         let changed_paths = base.as_deref().map(paths_changed_since).transpose()?.unwrap_or_default();
         Ok(Self { tier, base, changed_paths })
     }
@@ -43,9 +47,12 @@ impl Selection {
     }
 }
 
-/// The newest commit that is published already. In a clone without a remote, only uncommitted changes count as new.
-fn start_of_branch() -> String {
-    git(&["merge-base", "HEAD", "origin/main"]).map_or_else(|_| "HEAD".to_owned(), |commit| commit.trim().to_owned())
+/// The newest commit that is published already. A guess in its place could leave out steps that the change needs.
+fn start_of_branch() -> Result<String, Failure> {
+    let commit = git(&["merge-base", "HEAD", "origin/main"]).map_err(|_| {
+        Failure("this clone has no `origin/main`: name the last commit before your change with `--base`".to_owned())
+    })?;
+    Ok(commit.trim().to_owned())
 }
 
 fn paths_changed_since(base: &str) -> Result<Vec<String>, Failure> {

@@ -158,8 +158,8 @@ pub(super) const STAGES: &[&[Lane]] = &[
             done(short_cluster_test("all", Some("tiered")))
         })
         .never_reading(UNREAD_BY_RUST_PROGRAMS),
-        // Cargo waits here if `build-tests` has not ended yet.
-        Step::quick("tests", all_tests::run).needing(&["nats-server"]).never_reading(&[PYTHON_SUITES]),
+        // Cargo waits here if `build-tests` has not ended yet. The tests of xtask read the whole repository.
+        Step::quick("tests", all_tests::run).needing(&["nats-server"]).never_reading(&[]),
         // These include the fixed seeds of the simulated clusters. `cargo xtask soak` runs fresh ones.
         Step::full("slow-tests", &[STORAGE, STATE_MACHINES, ARCHIVE, MQTT, SIMULATOR, SLOW_TESTS], all_tests::run_slow)
             .needing(&["nats-server"])

@@ -5,18 +5,25 @@
 
 use std::process::Command;
 
-use crate::workspace::{Failure, build_release, output_of};
+use crate::workspace::{Failure, build_release, output_of, root};
 
-/// The most bytes of code and constants in `liftbridged`, for x86-64. A new capability raises this number by its
-/// measured growth, in a commit of its own.
-const BUDGET_BYTES: u64 = 50_000_000;
+/// The budget is not in the code of xtask, so that `ci --resume` need not repeat every step after a change of it.
+const BUDGET_FILE: &str = "xtask/code-size-budget.txt";
 
 /// Makes a release build, and measures its server.
 pub(crate) fn run() -> Result<(), Failure> {
+    let budget_bytes = read_budget()?;
     let server = build_release()?.join("liftbridged");
-    let verdict = judge(&output_of(Command::new("size").arg(server))?, BUDGET_BYTES)?;
+    let verdict = judge(&output_of(Command::new("size").arg(server))?, budget_bytes)?;
     println!("{verdict}");
     Ok(())
+}
+
+fn read_budget() -> Result<u64, Failure> {
+    let text = std::fs::read_to_string(root().join(BUDGET_FILE));
+    let text = text.map_err(|error| Failure(format!("cannot read {BUDGET_FILE}: {error}")))?;
+    let number = text.lines().find(|line| !line.starts_with('#')).and_then(|line| line.trim().parse().ok());
+    number.ok_or_else(|| Failure(format!("{BUDGET_FILE} must have a number of bytes after its comments")))
 }
 
 /// `table` is the output of `size`, whose first column has the code and the constants.

@@ -120,8 +120,9 @@ pub(super) const PACKAGING: Paths = &["xtask/src/dist", "ops/", ".ci/try-archive
 
 /// Some tests compare the manual with the programs, or run its examples.
 pub(super) const DOCS: Paths = &["docs/"];
-/// Only `tidy`, `site`, `lint` and the tests of xtask read these.
-pub(super) const FOR_CONTRIBUTORS: Paths = &["ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", ".github/"];
+/// Only `tidy`, `site`, `lint`, `code-size` and the tests of xtask read these.
+pub(super) const FOR_CONTRIBUTORS: Paths =
+    &["ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", ".github/", "xtask/code-size-budget.txt"];
 /// None of these is compiled into a program that a suite starts.
 pub(super) const RUST_TESTS: Paths = &["tests/tests/", "tests/simulation/", "tests/released/", "benches/", "fuzz/"];
 pub(super) const HTTP_SUITE: Paths = &["conformance/http/"];

@@ -74,6 +74,7 @@ pub(super) const OPERATIONS: Paths = &[
     "docs/docker.md",
     "conformance/operations/",
 ];
+pub(super) const POWERCUT: Paths = &["conformance/powercut/"];
 pub(super) const GO_CLIENTS: Paths = &[
     "crates/server-api/",
     "crates/nats/",
@@ -138,6 +139,7 @@ pub(super) const PYTHON_SUITES: Paths = &[
     "conformance/manual/",
     "conformance/mqtt/",
     "conformance/operations/",
+    "conformance/powercut/",
     "conformance/readme/",
     "conformance/security/",
 ];

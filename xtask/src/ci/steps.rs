@@ -9,7 +9,7 @@ use std::process::Command;
 use super::paths::{
     ALL_LISTENERS, ARCHIVE, CLUSTER_TEST, DOCS, FOR_CONTRIBUTORS, FUZZ_AND_BENCHES, GO_CLIENTS, HTTP, HTTP_SUITE,
     KAFKA, KAFKA_SUITE, LIBRARIES, MANUAL, MANUAL_SUITES, MQTT, MQTT_SUITE, OPERATIONS, OPERATIONS_SUITE, PACKAGING,
-    PLATFORMS, PYTEST, PYTHON_SUITES, Paths, README_COMMANDS, RUST_TESTS, SECURITY, SIMULATOR, SLOW_TESTS,
+    PLATFORMS, POWERCUT, PYTEST, PYTHON_SUITES, Paths, README_COMMANDS, RUST_TESTS, SECURITY, SIMULATOR, SLOW_TESTS,
     STATE_MACHINES, STORAGE,
 };
 use super::step::{Lane, Step};
@@ -28,6 +28,8 @@ const CLUSTER_SECONDS: u64 = 30;
 const UNREAD_BY_COMPILERS: &[Paths] = &[DOCS, FOR_CONTRIBUTORS, PYTHON_SUITES];
 const UNREAD_BY_RUST_PROGRAMS: &[Paths] = &[DOCS, FOR_CONTRIBUTORS, PYTHON_SUITES, RUST_TESTS];
 const UNREAD_BY_MANUAL_SUITES: &[Paths] = &[FOR_CONTRIBUTORS, RUST_TESTS, HTTP_SUITE, MQTT_SUITE, OPERATIONS_SUITE];
+const UNREAD_BY_POWERCUT: &[Paths] =
+    &[DOCS, FOR_CONTRIBUTORS, RUST_TESTS, HTTP_SUITE, KAFKA_SUITE, MANUAL_SUITES, MQTT_SUITE, OPERATIONS_SUITE];
 
 /// All other steps need these. Downloads overlap with the build.
 pub(super) const PREPARATION: &[Lane] = &[
@@ -158,6 +160,8 @@ pub(super) const STAGES: &[&[Lane]] = &[
             done(short_cluster_test("all", Some("tiered")))
         })
         .never_reading(UNREAD_BY_RUST_PROGRAMS),
+        Step::full("conformance-powercut", &[STORAGE, POWERCUT, PYTEST], || done(pytest::run("powercut")))
+            .never_reading(UNREAD_BY_POWERCUT),
         // Cargo waits here if `build-tests` has not ended yet. The tests of xtask read the whole repository.
         Step::quick("tests", all_tests::run).needing(&["nats-server"]).never_reading(&[]),
         // These include the fixed seeds of the simulated clusters. `cargo xtask soak` runs fresh ones.

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use super::libraries::{Installer, install, install_for_java, install_for_node, install_for_python};
-use crate::workspace::{Failure, build_programs, root, target_directory};
+use crate::workspace::{Failure, build_programs, root, run as run_command, target_directory};
 
 /// The folders of the suites.
-const SUITES: [&str; 7] = ["readme", "manual", "http", "security", "mqtt", "operations", "kafka"];
+const SUITES: [&str; 8] = ["readme", "manual", "http", "security", "mqtt", "operations", "kafka", "powercut"];
 
 /// A kind of libraries: the file that lists them in a suite, and the folder that gets them.
 struct Libraries {
@@ -37,6 +37,11 @@ pub(super) fn command(suite: &str, release: bool) -> Result<Command, Failure> {
     pytest.env("LIFTBRIDGE_PROGRAMS", programs).env("NODE_PATH", folder.join("node/node_modules"));
     pytest.env("KAFKA_JARS", folder.join("java/jars"));
     Ok(pytest)
+}
+
+/// Runs all tests of a suite that has no options.
+pub(crate) fn run(suite: &str) -> Result<(), Failure> {
+    run_command(&mut command(suite, false)?)
 }
 
 /// Installs the libraries of all suites.

@@ -1,14 +1,18 @@
 """Three servers, each of which is killed while clients work."""
 
 import json
+import time
+from contextlib import closing
 
 import pytest
 
 from brokers import background, tool_command
 from clients import Admin, SteadyProducer, values
+from raw_requests import Connection, batch
 from server import DEADLINE, wait_until
 
 PARTITIONS = 3
+NOT_LEADER, NOT_ENOUGH_REPLICAS, OUT_OF_ORDER = 6, 19, 45
 
 
 def test_an_idempotent_producer_loses_and_repeats_nothing(cluster, cleanup):
@@ -18,6 +22,31 @@ def test_an_idempotent_producer_loses_and_repeats_nothing(cluster, cleanup):
     producer = SteadyProducer(cleanup, cluster, "orders", PARTITIONS)
     cluster.kill_each(producer.wait_for_progress)
     assert producer.finish() == [values(cluster, "orders", partition) for partition in range(PARTITIONS)]
+
+
+def test_the_gap_behind_a_batch_that_a_future_leader_has_refused_is_retriable(cluster, cleanup):
+    def produce(connection, **stamp):
+        records = batch([(int(time.time() * 1000), None, b"x")], **stamp)
+        topics = [{"name": "orders", "partition_data": [{"index": 0, "records": records}]}]
+        answer = connection.call("Produce", 9, transactional_id=None, acks=-1, timeout_ms=10_000, topic_data=topics)
+        return answer.responses[0].partition_responses[0].error_code
+
+    def send(connection, sequence):
+        return produce(connection, producer_id=7, epoch=0, sequence=sequence)
+
+    def lead(server):
+        prefer = ["partitions", "prefer", "orders", "0", server.settings["clustering.server.id"]]
+        wait_until(lambda: server.try_admin(*prefer).returncode == 0, "the choice of a leader")
+        with closing(Connection(server.address)) as connection:
+            wait_until(lambda: produce(connection) == 0, "the new leader")
+
+    Admin(cluster).create("orders", 1)
+    first, second, _ = cluster
+    old, new = (cleanup.enter_context(closing(Connection(it.address))) for it in [first, second])
+    lead(first)
+    assert [send(old, 0), send(new, 1)] == [0, NOT_LEADER]
+    lead(second)
+    assert [send(new, sequence) for sequence in [2, 1, 2, 9]] == [NOT_ENOUGH_REPLICAS, 0, 0, OUT_OF_ORDER]
 
 
 def events(log, name):

@@ -26,6 +26,7 @@ mod produce_targets;
 mod quorum;
 mod quotas;
 mod reassignments;
+mod refusals;
 mod scram_users;
 mod sequences;
 mod share_admin;
@@ -51,6 +52,7 @@ use liftbridge_pool::{ALLOWANCE_BYTES, Claim};
 use crate::session::{Client, Closing, Session};
 pub(crate) use fetch_session::{FetchSession, SessionBytes};
 pub(crate) use group_moves::LatestMoves;
+pub(crate) use refusals::Refusals;
 pub(crate) use sequences::Sequences;
 
 /// The response to one request.

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tracing::warn;
 
 use crate::ahead::FetchesAhead;
-use crate::calls::{FetchSession, LatestMoves, Sequences};
+use crate::calls::{FetchSession, LatestMoves, Refusals, Sequences};
 use crate::context::Context;
 use crate::epochs::{HIGHEST_EPOCH, fixed_epoch_for};
 use crate::failure::Failure;
@@ -64,6 +64,8 @@ pub(crate) struct Client {
     /// No request is read until it is over.
     delay: Option<Delay>,
     pub(crate) sequences: Sequences,
+    /// The responses that wait for their batches share it.
+    pub(crate) refusals: Arc<Mutex<Refusals>>,
     pub(crate) latest_moves: Mutex<LatestMoves>,
     pub(crate) fetch_session: FetchSession,
     pub(crate) fetches_ahead: FetchesAhead,
@@ -176,6 +178,7 @@ impl Session {
             fetched: caller.meter(Limit::Fetch),
             requests,
             sequences: Sequences::default(),
+            refusals: Arc::default(),
             latest_moves: Mutex::default(),
             sent_away_at: None,
             fetches_ahead: FetchesAhead::new(&self.context.broker),

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,6 +25,7 @@ use super::Reply;
 use super::produce_cost::{ProduceCost, until};
 use super::produce_outcomes::AwaitedOutcomes;
 use super::produce_targets::{ProduceOptions, Target};
+use super::refusals::{Refusals, Sender};
 use super::sequences::{Stored, TopicPartition};
 use crate::failure::{BadRecord, Failure};
 use crate::session::{Client, Closing};
@@ -50,6 +52,7 @@ struct Submitted {
     /// Their numbers in the request's [`AwaitedOutcomes`].
     numbers: Range<usize>,
     stored: Option<Stored>,
+    sender: Sender,
     role: BatchRole,
     append_time: Option<i64>,
     log_start: Option<Offset>,
@@ -64,6 +67,7 @@ struct SubmittedTopic {
 
 struct SubmittedPartition {
     index: i32,
+    sender: Sender,
     handed: Result<Submitted, Failure>,
 }
 
@@ -102,13 +106,14 @@ async fn hand_over_all(client: &mut Client, request: Request, header: RequestHea
                 Ok(submitted)
             };
             let handed = handing.await.map_err(|failure| options.refusal(failure));
-            if handed.is_err() {
-                note_refused(client, topic_partition, records);
-            }
+            let sender = match &handed {
+                Ok(Submitted { sender, .. }) => *sender,
+                Err(_) => note_refused(client, topic_partition, records),
+            };
             refused_count += usize::from(handed.is_err());
             let shortened =
                 |failure: Failure| if refused_count > EXPLAINED_MAX { failure.code.into() } else { failure };
-            partitions.push(SubmittedPartition { index: partition.index, handed: handed.map_err(shortened) });
+            partitions.push(SubmittedPartition { index: partition.index, sender, handed: handed.map_err(shortened) });
             if cost.maybe_yield().await {
                 previous = None;
             }
@@ -120,25 +125,31 @@ async fn hand_over_all(client: &mut Client, request: Request, header: RequestHea
     let throttle_time_ms = client.throttle(delays.into_iter().flatten().max_by_key(Delay::expected));
     let end = cost.end;
     let memory_bytes = partition_count * size_of::<SubmittedPartition>() + awaited.memory_bytes();
+    let refusals = Arc::clone(&client.refusals);
     let response = async move {
         if !wants_response {
             return close_if_refused(topics, awaited, end).await.map(|()| None);
         }
         let mut outcomes = awaited.wait(end).await;
-        let responses = topics.into_iter().map(|topic| topic.into_response(&mut outcomes)).collect();
+        let responses =
+            topics.into_iter().map(|topic| topic.into_response(&mut outcomes, &mut refusals.lock())).collect();
         Ok(Some(header.response::<Request>(&Response { responses, throttle_time_ms })))
     };
     Reply::Later(Box::pin(response), memory_bytes)
 }
 
 impl SubmittedTopic {
-    fn into_response(self, outcomes: &mut [Option<PublishOutcome>]) -> TopicProduceResponse {
+    fn into_response(self, outcomes: &mut [Option<PublishOutcome>], refusals: &mut Refusals) -> TopicProduceResponse {
         let Self { name, topic_id, partitions } = self;
-        let answer = |SubmittedPartition { index, handed }| match acknowledged(handed, outcomes) {
-            Ok(response) => PartitionProduceResponse { index, ..response },
-            Err(failure) => refused(index, failure),
+        let answer = |SubmittedPartition { index, sender, handed }| {
+            let topic_partition = TopicPartition { topic: &name, topic_id, partition: index };
+            match refusals.answer(topic_partition, sender, acknowledged(handed, outcomes)) {
+                Ok(response) => PartitionProduceResponse { index, ..response },
+                Err(failure) => refused(index, failure),
+            }
         };
-        TopicProduceResponse { name, topic_id, partition_responses: partitions.into_iter().map(answer).collect() }
+        let partition_responses = partitions.into_iter().map(answer).collect();
+        TopicProduceResponse { name, topic_id, partition_responses }
     }
 }
 
@@ -168,6 +179,7 @@ async fn hand_over(
     let mut handed = Submitted {
         numbers: awaited.next_number()..awaited.next_number() + batches.len(),
         stored: None,
+        sender: Sender::Plain,
         role: BatchRole::Plain,
         append_time: publisher.policy().kafka_rules(Codec::None, checker.now).append_time,
         log_start: publisher.log_start(),
@@ -204,6 +216,9 @@ fn stamp_of(
 ) -> Result<Option<Stamp>, Failure> {
     let Some(producer) = batch.producer() else { return Ok(None) };
     let first = producer.to_stamp(None, false).map_err(|error| Failure::new(ErrorCode::INVALID_RECORD, error))?;
+    if matches!(handed.sender, Sender::Plain) {
+        handed.sender = Sender::Idempotent(first);
+    }
     // Its sequences begin at 0 in each transaction, and no partition forgets a producer during one.
     if batch.role() == BatchRole::Transactional && options.is_second_generation() {
         return Ok(Some(first));
@@ -214,13 +229,13 @@ fn stamp_of(
 }
 
 /// The next batch of the producer may be on its way already. It must not be stored before this one.
-fn note_refused(client: &mut Client, topic_partition: TopicPartition<'_>, mut records: Bytes) {
-    let Ok(batch) = KafkaBatch::take_from(&mut records) else { return };
-    let Some(KafkaProducer { id, epoch, base_sequence }) = batch.head().producer else { return };
+fn note_refused(client: &mut Client, topic_partition: TopicPartition<'_>, mut records: Bytes) -> Sender {
+    let Ok(batch) = KafkaBatch::take_from(&mut records) else { return Sender::Unknown };
+    let Some(KafkaProducer { id, epoch, base_sequence }) = batch.head().producer else { return Sender::Plain };
     let numbers = (id.cast_unsigned(), i32::from(epoch).cast_unsigned(), base_sequence.cast_unsigned());
-    if let Ok(first) = Stamp::from_wire(numbers, None, false) {
-        client.sequences.refused(topic_partition, first, batch.head().record_count);
-    }
+    let Ok(first) = Stamp::from_wire(numbers, None, false) else { return Sender::Plain };
+    client.sequences.refused(topic_partition, first, batch.head().record_count);
+    Sender::Idempotent(first)
 }
 
 /// What decides about the batches for one partition.
@@ -280,7 +295,7 @@ fn acknowledged(
     handed: Result<Submitted, Failure>,
     outcomes: &mut [Option<PublishOutcome>],
 ) -> Result<PartitionProduceResponse, Failure> {
-    let Submitted { numbers, stored, role, append_time, log_start } = handed?;
+    let Submitted { numbers, stored, role, append_time, log_start, .. } = handed?;
     let mut first = None;
     for outcome in &mut outcomes[numbers] {
         let acked = outcome.take().ok_or(ErrorCode::REQUEST_TIMED_OUT)?.map_err(|error| match error {

@@ -148,6 +148,7 @@ impl FileSink {
         let directory = self.directory.clone();
         let made = DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(&directory);
         made.map_err(FileError::of("create", &directory))?;
+        liftbridge_directories::sync_path_to(&directory).map_err(FileError::of("sync", &directory))?;
         self.advance_to(read_position(&directory));
         for (index, (_, path)) in files_in(&directory)?.into_iter().rev().enumerate() {
             let mut open = OpenFile::open(path.clone())?;

@@ -66,7 +66,7 @@ impl Requests for FolderStore {
     async fn put(&self, name: &str, content: Bytes) -> Result<(), Failed> {
         self.run(name, move |root, path| {
             let folder = path.parent().unwrap_or(root);
-            make_folder(root, folder)?;
+            make_folder(root, folder, &mut |parent| File::open(parent)?.sync_all())?;
             let partial = folder.join(format!("{:016x}{PARTIAL}", rand::random::<u64>()));
             let written = File::create_new(&partial).and_then(|mut file| {
                 file.write_all(&content)?;
@@ -119,13 +119,14 @@ impl Requests for FolderStore {
     }
 }
 
-/// Durably creates the folders below `root`.
-fn make_folder(root: &Path, folder: &Path) -> io::Result<()> {
-    let Some(parent) = folder.parent().filter(|_| folder != root && !folder.is_dir()) else { return Ok(()) };
-    make_folder(root, parent)?;
+/// Durably creates the folders below `root`. The name of one that exists is synced too: another thread or server may
+/// have just created it, or may have failed before its sync.
+fn make_folder(root: &Path, folder: &Path, sync: &mut dyn FnMut(&Path) -> io::Result<()>) -> io::Result<()> {
+    let Some(parent) = folder.parent().filter(|_| folder != root) else { return Ok(()) };
+    make_folder(root, parent, sync)?;
     match fs::create_dir(folder) {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
-        _ => File::open(parent)?.sync_all(),
+        Err(error) if error.kind() != ErrorKind::AlreadyExists && !folder.is_dir() => Err(error),
+        _ => sync(parent),
     }
 }
 
@@ -146,6 +147,20 @@ fn list_into(listed: &mut Vec<Listed>, folder: &Path, prefix: &str) -> io::Resul
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_names_of_folders_that_another_writer_has_created_are_synced() {
+        let root = tempfile::tempdir().unwrap();
+        let folder = root.path().join("a/b");
+        fs::create_dir_all(&folder).unwrap();
+        let mut synced = Vec::new();
+        let mut note = |parent: &Path| {
+            synced.push(parent.to_owned());
+            Ok(())
+        };
+        make_folder(root.path(), &folder, &mut note).unwrap();
+        assert_eq!(synced, [root.path().to_owned(), root.path().join("a")]);
+    }
 
     #[tokio::test]
     async fn objects_are_kept_below_a_root_that_is_never_created() {

@@ -276,7 +276,7 @@ fn warn_about_id(config: &Config, id: &BrokerId) {
 fn lock_data_directory(config: &Config) -> Result<DirectoryLock, StartError> {
     let directory = &config.data_directory;
     let unusable = |error| StartError::DataDirectory { directory: directory.clone(), error };
-    fs::create_dir_all(directory).map_err(unusable)?;
+    fs::create_dir_all(directory).and_then(|()| liftbridge_directories::sync_path_to(directory)).map_err(unusable)?;
     Ok(DirectoryLock::acquire_on_trial(directory)?)
 }
 

@@ -52,7 +52,8 @@ impl Folder {
         created: Option<i64>,
         options: &TableOptions,
     ) -> Result<Self, TableError> {
-        let handle = fs::create_dir_all(path).and_then(|()| File::open(path)).map_err(TableError::at(path))?;
+        let made = fs::create_dir_all(path).and_then(|()| liftbridge_directories::sync_path_to(path));
+        let handle = made.and_then(|()| File::open(path)).map_err(TableError::at(path))?;
         handle.try_lock().map_err(|error| match error {
             TryLockError::WouldBlock => TableError::Locked(path.to_owned()),
             TryLockError::Error(error) => TableError::at(path)(error),

@@ -59,6 +59,7 @@ pub(super) const OPERATIONS: Paths = &[
     "crates/server-api/",
     "crates/server/",
     "crates/diagnostics/",
+    "crates/directories/",
     "crates/trace/",
     "crates/otlp/",
     "crates/tables/",

@@ -24,6 +24,7 @@ pub(super) const LAYERS: &[Layer] = &[
     // Each commit compiles its users again, so only the programs may use it.
     Layer { name: "liftbridge-version", may_use: MayUse::Only(&[]), never: &[] },
     Layer { name: "liftbridge-boxed", may_use: MayUse::Only(&[]), never: &[] },
+    Layer { name: "liftbridge-directories", may_use: MayUse::Only(&[]), never: &["tokio"] },
     Layer { name: "liftbridge-errors", may_use: MayUse::Only(&["liftbridge-types"]), never: &["tokio", "tonic"] },
     Layer { name: "liftbridge-subject-tree", may_use: MayUse::Only(&[]), never: &["tokio"] },
     Layer { name: "liftbridge-proto", may_use: MayUse::Only(&[]), never: &["axum"] },
@@ -65,7 +66,7 @@ pub(super) const LAYERS: &[Layer] = &[
     },
     Layer {
         name: "liftbridge-audit",
-        may_use: MayUse::Only(&["liftbridge-types", "liftbridge-auth"]),
+        may_use: MayUse::Only(&["liftbridge-directories", "liftbridge-types", "liftbridge-auth"]),
         never: &["tonic", "prost", "axum", "hyper", "raft"],
     },
     Layer {
@@ -126,7 +127,12 @@ pub(super) const LAYERS: &[Layer] = &[
     },
     Layer {
         name: "liftbridge-tables",
-        may_use: MayUse::Only(&["liftbridge-types", "liftbridge-ingest-formats", "liftbridge-schemas"]),
+        may_use: MayUse::Only(&[
+            "liftbridge-directories",
+            "liftbridge-types",
+            "liftbridge-ingest-formats",
+            "liftbridge-schemas",
+        ]),
         never: &["tokio", "tonic", "arrow", "rand"],
     },
     Layer {
@@ -411,6 +417,7 @@ pub(super) const LAYERS: &[Layer] = &[
     Layer {
         name: "liftbridge-server",
         may_use: MayUse::Only(&[
+            "liftbridge-directories",
             "liftbridge-mqtt",
             "liftbridge-transactions",
             "liftbridge-audit",

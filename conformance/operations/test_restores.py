@@ -138,7 +138,8 @@ def test_a_restore_names_losses_and_brings_back_the_rest(folder, old, new):
 
 
 def test_an_adopted_cluster_stops_its_uploads(folder, old, new):
-    new.admin("restore", "--from", folder.url, "--adopt", "--yes")
+    old_id = new.shown("restore", "--from", folder.url, "--dry-run")["cluster"]
+    new.admin("restore", "--from", folder.url, "--adopt", "--cluster", old_id, "--yes")
     publish(old, range(100, 110))
     assert "adopted" in refusal(old, "archive", "upload") + refusal(old, "archive", "sweep")
     assert "adopted" in troubles(old)

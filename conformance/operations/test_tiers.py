@@ -34,7 +34,8 @@ def test_each_store_serves_cold_messages_and_a_restore_and_shows_a_loss(any_stor
     assert server.shown("cluster", "health")["health"] == "healthy"
     server.kill()
     successor = tiered(any_store, "successor")
-    successor.admin("restore", "--from", any_store.url, "--adopt", "--yes")
+    old_id = successor.shown("restore", "--from", any_store.url, "--dry-run")["cluster"]
+    successor.admin("restore", "--from", any_store.url, "--adopt", "--cluster", old_id, "--yes")
     publish(successor, range(210, 220))
     assert offsets(successor) == list(range(220))
     assert stores.SECRET not in server.logged() + successor.logged() + successor.metrics()

@@ -55,7 +55,7 @@ impl RestoreMode {
 pub struct Restore {
     /// The store.
     pub url: String,
-    /// Needed if the store has the archives of several clusters, unless only one of them has the backup.
+    /// Needed to adopt an archive. Otherwise needed if the store has several, unless only one of them has the backup.
     pub cluster_id: Option<String>,
     /// `None` = a catalogue.
     pub backup: Option<String>,

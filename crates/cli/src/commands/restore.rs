@@ -42,7 +42,7 @@ pub(crate) struct RestoreArguments {
     /// Copy the messages, so that the old archive is only read and can be deleted later.
     #[arg(long, conflicts_with = "adopt")]
     copy: bool,
-    /// The old cluster is gone. If it comes back, it stops its uploads and sweeps.
+    /// The old cluster, which --cluster must name, is gone. If it comes back, it stops its uploads and sweeps.
     #[arg(long)]
     adopt: bool,
     /// Leave out the schemas of the archive. Needed for checked streams if this cluster has other schemas under the

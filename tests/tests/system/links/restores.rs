@@ -92,3 +92,24 @@ async fn strays_that_were_archived_before_they_were_published_stay_hidden_in_a_m
         until(async || new.client.links().gaps(stream).await.unwrap(), |found| *found == gaps).await;
     }
 }
+
+#[tokio::test]
+async fn a_restore_adopts_only_an_archive_whose_cluster_it_names() {
+    let store = Store::new();
+    let (neighbour, new) = tokio::join!(store.start_site(), Site::start());
+    neighbour.run("streams create orders").await;
+    neighbour.publish("orders", "a").await;
+    neighbour.run("backup create monday").await;
+    let restore = format!("restore --from {} --backup monday --yes", store.url());
+    let preview = new.run(&format!("{restore} --dry-run --format json")).await;
+    let preview: serde_json::Value = serde_json::from_str(&preview).unwrap();
+    let named = format!("--cluster {}", preview["cluster"].as_str().unwrap());
+
+    new.assert_refuses(&format!("{restore} --adopt"), &named).await;
+    neighbour.publish("orders", "b").await;
+    neighbour.run("archive upload").await;
+
+    new.run(&format!("{restore} --adopt {named}")).await;
+    neighbour.assert_refuses("archive sweep", "adopted").await;
+    new.run(&format!("{restore} --adopt --as old-%")).await;
+}

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use liftbridge_tiered_storage::{Folder, Store, clusters_in, is_legal_backup_name};
+use liftbridge_tiered_storage::{ArchiveError, Folder, Store, clusters_in, is_legal_backup_name};
 
 use crate::errors::ArchiveCallError::{self, Refused};
 
@@ -37,6 +37,24 @@ pub(super) async fn choose_cluster(
     request: &Wanted<'_>,
     own_id: &str,
 ) -> Result<String, ArchiveCallError> {
+    let found = find_cluster(store, request, own_id).await?;
+    if request.effect == EffectOnArchive::Reads || request.cluster_id.is_some() || found == own_id {
+        return Ok(found);
+    }
+    // A cluster without new messages writes nothing, so an archive does not show whether its cluster is gone. Only one
+    // that is closed already cannot be harmed.
+    match Folder::new(Arc::clone(store), &found).check_open().await {
+        Err(ArchiveError::Closed(_)) => Ok(found),
+        Err(error) => Err(error.into()),
+        Ok(()) => Err(Refused(format!(
+            "{} has the archive of `{found}`, and adopting it stops that cluster's uploads for good. If that is the \
+             cluster that is gone, add `--cluster {found}`",
+            request.url
+        ))),
+    }
+}
+
+async fn find_cluster(store: &Arc<dyn Store>, request: &Wanted<'_>, own_id: &str) -> Result<String, ArchiveCallError> {
     let url = request.url;
     let clusters = clusters_in(store).await?;
     match (request.cluster_id, &clusters[..]) {

@@ -282,6 +282,7 @@ impl Links {
             for source in stream.stored.mirrored.iter().chain(&stream.stored.merged) {
                 let empty = row(&links, stream, Some(source));
                 let key = RowKey::of(&empty);
+                let kind = empty.kind.clone();
                 table.add_unless_known(entry_of(waiting("no server copies it now"), empty));
 
                 // Several sources of one link can share a row.
@@ -289,6 +290,10 @@ impl Links {
                 let partitions: usize = sources.iter().map(|it| copied_partitions(stream, it)).sum();
                 let missed = sources.iter().map(|it| self.missed_messages(stream, it)).fold(0, u64::saturating_add);
                 let row = table.rows.entry(key).or_default();
+                // The advice depends on the kind, which the findings of a link controller lack.
+                if row.kind.is_empty() {
+                    row.kind = kind;
+                }
                 // A partition has no leader, or its leader is silent or of an older release.
                 row.is_lag_partial |= row.counted_partitions < partitions as u64;
                 // The servers count only from their start.

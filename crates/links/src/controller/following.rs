@@ -240,7 +240,25 @@ impl LinkController {
             self.links.follow_origins(own, &self.link, |name| self.described(name));
             Ok::<_, LinkError>(())
         });
-        Ok(changed.await.map(drop)?)
+        changed.await?;
+        self.check_unassigned_merges(own)
+    }
+
+    /// A fetcher reports a source that is gone or was created again. But a merge has no fetcher until its partitions
+    /// are assigned, and without its source they never are.
+    fn check_unassigned_merges(&self, own: &Stream) -> Result<(), CopyStatus> {
+        let merges = own.stored.merged.iter().filter(|it| it.cluster_id == self.link.stored.cluster_id);
+        for merged in merges.filter(|it| it.targets.is_empty()) {
+            let Some(source) = self.described(&merged.stream) else {
+                return Err(
+                    State::SourceGone.because("the source has no such stream, or does not let the link read it")
+                );
+            };
+            if !origins::is_source_of(merged, source) {
+                return Err(State::Recreated.because("the source has another stream of this name"));
+            }
+        }
+        Ok(())
     }
 }
 

@@ -109,6 +109,25 @@ async fn a_merge_goes_on_with_a_source_that_was_created_again_once_that_is_accep
 }
 
 #[tokio::test]
+async fn a_merge_that_has_not_begun_notices_that_its_source_was_created_again() {
+    let (edge, centre) = tokio::join!(Site::start(), Site::start());
+    // The merge waits until both have the same number of partitions.
+    edge.run("streams create stream --partitions 2 --compact-enabled true").await;
+    centre.run("streams create stream --compact-enabled true").await;
+    centre.link("edge", &edge).await;
+    centre.run("links merge edge stream").await;
+    centre.until_state("stream", "refused").await;
+    edge.run("streams delete stream --yes").await;
+    centre.until_state("stream", "source-gone").await;
+    edge.run("streams create stream --compact-enabled true").await;
+    edge.publish("stream", "new=").await;
+    centre.until_state("stream", "recreated").await;
+    centre.until_output("links status", "links accept").await;
+    centre.run("links accept stream").await;
+    centre.until_values("stream", "new=").await;
+}
+
+#[tokio::test]
 async fn compaction_and_a_restart_neither_repeat_a_merge_nor_send_its_messages_back() {
     // Otherwise the last messages are compacted only if they happen to be half of the log.
     let compacts_all = Options::default().with_config("streams.compact.max.lag: 1s");

@@ -67,7 +67,10 @@ impl LinkCheck<'_> {
             plan = self.plan(Kind::Takeover(TakeoverTerms::default())).await;
         }
         match plan {
-            Ok(plan) => findings.extend(plan.problems.into_iter().filter_map(finding_of_problem)),
+            Ok(plan) => {
+                findings.extend(plan.problems.into_iter().filter_map(finding_of_problem));
+                findings.extend(plan.awaited_queues.into_iter().map(finding_of_awaited_queue));
+            }
             Err(error) => findings.push(Finding::unchecked("the copied positions", error)),
         }
         findings
@@ -130,6 +133,12 @@ fn finding_of_row(row: &LinkedStreamStatus, lag_max: Duration) -> Option<Finding
     };
     let found = LinkFact { stream: row.stream.clone(), state: row.state.clone(), ..found };
     Some(Finding::public(found, Verdict::NOT_READY))
+}
+
+/// A switch copies the queue before it finishes. After a takeover, its workers would find none.
+fn finding_of_awaited_queue(group: String) -> Finding {
+    let text = format!("`{group}` has no copy here yet: check again in 10 seconds");
+    Finding::new(LinkFact { group, ..fact("queue-not-copied", text) }, Verdict::NO_TAKEOVER)
 }
 
 fn finding_of_problem(Problem { fact, effect }: Problem) -> Option<Finding> {

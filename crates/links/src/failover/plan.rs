@@ -33,6 +33,8 @@ pub(crate) struct Plan {
     /// The status of all links.
     pub(crate) rows: Vec<LinkedStreamStatus>,
     pub(crate) problems: Vec<Problem>,
+    /// The labels of the source's queues that the link is yet to copy. Only the plan of a switch knows them.
+    pub(crate) awaited_queues: BTreeSet<String>,
     /// The streams that an earlier command has made writable, and those whose switch it has begun.
     pub(super) writable: Vec<String>,
     pub(super) switching: BTreeSet<String>,
@@ -63,6 +65,7 @@ pub(super) struct SourceAnswers {
 }
 
 /// A group, a cursor or a queue in one stream, with the names that streams have here.
+#[derive(Clone)]
 struct Reader {
     label: String,
     /// The name by which `--groups` chooses it.
@@ -233,16 +236,29 @@ impl Links {
         let mut readers = self.local_queues(&names);
         let own = found.iter().flat_map(|found| &found.groups);
         readers.extend(own.filter_map(|group| Reader::of(group, |name| names.get(name).cloned())));
-        let theirs = source.iter().flat_map(|source| &source.groups);
-        readers.extend(theirs.filter_map(|group| Reader::of(group, |name| linked.local_names.get(name).cloned())));
+        let mut awaited = Vec::new();
+        let queues = readers.iter().filter(|it| it.kind == PositionKind::Queue);
+        let own_queues = BTreeSet::from_iter(queues.map(|it| [it.label.clone(), it.stream.clone()]));
+        for group in source.iter().flat_map(|source| &source.groups) {
+            let Some(reader) = Reader::of(group, |name| linked.local_names.get(name).cloned()) else { continue };
+            let is_here = || own_queues.contains(&[reader.label.clone(), reader.stream.clone()]);
+            // A queue without a position has nothing to copy.
+            if group.kind == PositionKind::Queue && !group.offsets.is_empty() && !is_here() {
+                awaited.push(reader.clone());
+            }
+            readers.push(reader);
+        }
 
         let streams = BTreeMap::from_iter(linked.streams.iter().map(|stream| (stream.name(), stream)));
         let uncopied = plan.uncopied_queues();
-        readers.retain(|reader| {
+        let moves = |reader: &Reader| {
             let is_copied =
                 |it: &&Stream| it.copies_group(&reader.name) && !it.stored.own_groups.contains(&reader.label);
             streams.get(reader.stream.as_str()).is_some_and(is_copied) && !uncopied.contains(&reader.label)
-        });
+        };
+        readers.retain(moves);
+        awaited.retain(|queue| moves(queue) && streams[queue.stream.as_str()].stored.mirrored.is_some());
+        plan.awaited_queues.extend(awaited.into_iter().map(|queue| queue.label));
         readers
     }
 

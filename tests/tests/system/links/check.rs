@@ -154,3 +154,15 @@ async fn a_link_back_that_is_refused_is_as_good_as_none() {
     eu.until_state("", "refused").await;
     assert_eq!(until_kinds(&us, &["no-link"]).await["switch"], "not-ready");
 }
+
+#[tokio::test]
+async fn a_takeover_is_not_ready_before_a_new_queue_is_copied() {
+    let (eu, us) = mirrored("").await;
+    eu.link("us", &us).await;
+    // Queues are copied every 10 seconds, so the second one has to wait.
+    for queue in ["billing", "shipping"] {
+        eu.run(&format!("queues create {queue} --streams orders --dead-letter drop")).await;
+        until(async || us.client.links().check(None, None).await.unwrap(), |check| check.is_ready).await;
+        assert!(us.run("queues list").await.contains(queue));
+    }
+}

@@ -1,5 +1,7 @@
 //! The rules of mirrors. Each message about a broken one begins with its number in `docs/internals/simulation.md`.
 
+use std::ops::Range;
+
 use liftbridge_broker::{PositionKind, Positions};
 use liftbridge_types::Offset;
 
@@ -143,7 +145,14 @@ impl Federation {
             let theirs = find(source, FOLLOWING_GROUP);
             let follows = self.plan.failover() == Failover::Switches
                 && !stored.own_groups.iter().any(|it| it.ends_with(FOLLOWING_GROUP));
-            if follows && own.is_none_or(|it| !it.is_own) && own.and_then(position_of) != theirs.and_then(position_of) {
+            let has_followed = match [own, theirs].map(|it| it.and_then(position_of)) {
+                [Some(copy), Some(original)] if kind == PositionKind::Cursor && copy != original => {
+                    let missed = Vec::from_iter(missed_by(mirror));
+                    stops_before_missed(self.ledger.history(mirror, STREAM, 0), &missed, copy..original)
+                }
+                [copy, original] => copy == original,
+            };
+            if follows && own.is_none_or(|it| !it.is_own) && !has_followed {
                 return Err(format!("6: site {} has {own:?}, and its source {theirs:?}", mirror.index));
             }
         }
@@ -151,6 +160,40 @@ impl Federation {
     }
 }
 
+/// The offsets of partition 0 that the mirror lists as missed.
+fn missed_by(mirror: &Site) -> impl Iterator<Item = Range<Offset>> {
+    let feeds = mirror.partition_states().into_iter().filter(|it| it.partition == 0).flat_map(|it| it.stored.feeds);
+    feeds.flat_map(|feed| feed.missed).map(|span| Offset::new(span.start)..Offset::new(span.end))
+}
+
+/// A copied cursor never passes the mirror's last message. So it stays behind the source's if the mirror has missed the
+/// message at that one, and has got no message since. `lag` reaches from the copy to the source's cursor.
+fn stops_before_missed(log: &History, missed: &[Range<Offset>], lag: Range<Offset>) -> bool {
+    !lag.is_empty()
+        && missed.iter().any(|offsets| offsets.contains(&lag.end))
+        && log.messages.range(lag.start.next()..).next().is_none()
+}
+
 fn position_of(positions: &Positions) -> Option<Offset> {
     positions.offsets.get(&0).map(|offset| Offset::new(offset.unsigned_abs()))
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_types::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn a_cursor_may_lag_only_at_the_last_message_before_a_missed_one() {
+        let mut log = History::default();
+        let offset = Offset::new(909);
+        log.messages.insert(offset, StoredMessage { number: 1, offset, time: Timestamp::EPOCH });
+        let missed = [Offset::new(899)..Offset::new(900), Offset::new(910)..Offset::new(922)];
+        let may_lag = |copy, original| stops_before_missed(&log, &missed, Offset::new(copy)..Offset::new(original));
+        assert!(may_lag(909, 918));
+        assert!(!may_lag(908, 918), "the mirror has a later message");
+        assert!(!may_lag(909, 922), "that message was not missed");
+        assert!(!may_lag(919, 918), "the copy is ahead");
+    }
 }

@@ -86,11 +86,13 @@ pub(super) async fn run(arguments: &DescribeArguments, client: &Client, output: 
 /// The stream with the numbers from each partition's leader, if the leader can be reached. The numbers of other
 /// brokers may be older.
 async fn from_leaders(mut stream: StreamInfo, client: &Client) -> StreamInfo {
-    for partition in stream.partitions.iter_mut().filter(|partition| partition.leader.is_some() && !partition.paused) {
-        if let Ok(fresh) = client.fetch_partition_metadata(&stream.name, partition.id).await {
+    for partition in stream.partitions.iter_mut().filter(|partition| partition.leader.is_some()) {
+        if !partition.paused
+            && let Ok(fresh) = client.fetch_partition_metadata(&stream.name, partition.id).await
+        {
             *partition = fresh;
         }
-        // Those numbers end before an open transaction.
+        // Those numbers end before an open transaction. For a paused partition, the leader answers only this call.
         if let Ok(Some(ends)) = client.message_ends(&stream.name, partition.id).await {
             partition.high_watermark = partition.high_watermark.max(ends.message_end);
             partition.log_end = partition.log_end.max(ends.message_end);

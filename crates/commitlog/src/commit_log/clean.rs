@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use liftbridge_types::{Offset, Timestamp};
+use liftbridge_types::{Damage, Offset, Timestamp};
 
 use super::CommitLog;
 use crate::error::{AppendError, LogError};
@@ -44,7 +44,8 @@ impl CommitLog {
         }
         let segments = self.shared.segments();
         let times = release_times(&segments, now);
-        let facts: Vec<SegmentFacts> = segments.iter().zip(times).map(|(segment, time)| facts(segment, time)).collect();
+        let facts: Vec<SegmentFacts> =
+            segments.iter().zip(times).map(|(segment, time)| facts(segment, time, &self.noted_damage)).collect();
         let decided_end = self.decided_ends(high_watermark).decided_end;
         let count = releasable(&facts, &self.options.retention, now, decided_end);
         let log_start = segments.get(count).map_or(self.log_end(), |segment| segment.base());
@@ -205,16 +206,19 @@ fn tolerate_full_disk<T>(result: Result<T, AppendError>) -> Result<Option<T>, Ap
     }
 }
 
-fn facts(segment: &Segment, newest_time: Option<Timestamp>) -> SegmentFacts {
+fn facts(segment: &Segment, newest_time: Option<Timestamp>, noted_damage: &Damage) -> SegmentFacts {
     let extent = segment.extent();
     // A file that has lost its end still stands for those offsets, and the log start passes them when it is removed.
     let end = extent.damaged.iter().map(|offsets| offsets.end).fold(extent.end, Offset::max);
+    // An index that was rebuilt from a damaged file has the time of the last readable batch, and shows no damage.
+    let last = extent.end.previous().filter(|last| *last >= segment.base());
+    let ends_damaged = segment.ends_damaged() || last.is_some_and(|last| noted_damage.at(last).is_some());
     SegmentFacts {
         end,
         bytes: extent.log_bytes,
         record_count: extent.record_count,
         // The lost records at its end may be much newer than the readable ones.
-        newest_time: newest_time.filter(|_| !segment.ends_damaged()),
-        is_damaged: !extent.damaged.is_empty(),
+        newest_time: newest_time.filter(|_| !ends_damaged),
+        is_damaged: ends_damaged || !extent.damaged.is_empty(),
     }
 }

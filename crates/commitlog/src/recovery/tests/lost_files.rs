@@ -230,3 +230,36 @@ fn lost_records_do_not_expire_with_the_older_ones_before_them() {
     log.clean(second(26), Offset::new(4)).unwrap();
     assert_eq!(log.log_start(), Offset::new(3));
 }
+
+#[test]
+fn a_rotted_last_batch_does_not_expire_with_the_batch_before_it_after_its_index_was_lost() {
+    let second = |number| Timestamp::EPOCH.plus(Duration::from_secs(number));
+    let retention = RetentionLimits { age: Some(Duration::from_secs(5)), ..RetentionLimits::default() };
+    let options = LogOptions { retention, ..options() };
+    let storage = MemoryVolume::default().directory("log");
+    let (mut log, _) = CommitLog::open(storage.clone(), options).unwrap();
+    for time in [0, 10, 20, 30] {
+        if time == 20 {
+            log.set_options(LogOptions { segment_bytes_max: 1, ..options });
+        }
+        let mut builder = BatchBuilder::new();
+        builder.push(None, b"value", &[]).unwrap();
+        log.append(&mut builder, LeaderEpoch::new(1), second(time)).unwrap();
+    }
+    let end = log.log_end();
+    log.park(end).unwrap();
+    drop(log);
+    change(&storage, &file_names::log(Offset::ZERO), |bytes| *bytes.last_mut().unwrap() ^= 1);
+    storage.remove(&file_names::index(Offset::ZERO)).unwrap();
+
+    for opening in 0..3 {
+        let (mut log, report) = CommitLog::open(storage.clone(), options).unwrap();
+        log.note_damage(&report.damaged.into_iter().collect()).unwrap();
+        log.clean(second(12), end).unwrap();
+        assert_eq!(log.log_start(), Offset::ZERO, "the rotted record is two seconds old in opening {opening}");
+        log.park(end).unwrap();
+    }
+    let (mut log, _) = CommitLog::open(storage, options).unwrap();
+    log.clean(second(26), end).unwrap();
+    assert_eq!(log.log_start(), Offset::new(3));
+}

@@ -91,6 +91,12 @@ pub enum Effect {
         /// Its epoch.
         epoch: LeaderEpoch,
     },
+    /// The log ends before the archive does, and no replica has more. At once, empty the log and continue it at the end
+    /// of the archive. A gap would hide the archived records from readers.
+    SkipArchived {
+        /// The offset after the archived records.
+        end: Offset,
+    },
     /// The leader goes on without the lost end of the log. At once, replace it with batches of this epoch that have no
     /// records. A replica that returns with the records then keeps them, and reports that.
     GiveUpEnd {

@@ -147,12 +147,13 @@ pub struct Follower {
 
 impl Follower {
     /// Begins to follow `leader`. The first effect reports to the leader where the log ends and whether the disk is
-    /// `full`.
+    /// `full`. `trimmed_to` is where the metadata makes all replicas begin, see [`Assignment`](crate::Assignment).
     pub fn new(
         me: BrokerLife,
         leader: BrokerId,
         leader_epoch: LeaderEpoch,
         log: LogState,
+        trimmed_to: Offset,
         full: bool,
         effects: &mut Vec<FollowerEffect>,
     ) -> Self {
@@ -170,7 +171,7 @@ impl Follower {
             damaged: log.damaged,
             full,
             unclean_epoch: None,
-            trimmed_to: Offset::ZERO,
+            trimmed_to,
             failed: false,
         };
         follower.tell_position(effects);
@@ -181,12 +182,6 @@ impl Follower {
     #[must_use]
     pub fn after_unclean_election(self, unclean_epoch: Option<LeaderEpoch>) -> Self {
         Self { unclean_epoch, ..self }
-    }
-
-    /// Tells the follower where the metadata makes all replicas begin, see [`Assignment`](crate::Assignment).
-    #[must_use]
-    pub fn after_trim(self, trimmed_to: Offset) -> Self {
-        Self { trimmed_to, ..self }
     }
 
     /// The leader.
@@ -282,7 +277,7 @@ impl Follower {
             // A late answer: the log has changed since the follower asked.
             return;
         }
-        if asked.begins_anew() && asked.end <= self.trimmed_to {
+        if self.ends_at_agreed_start() {
             // A new mirror begins beyond the end of its log, and this replica has heard of that before its leader. The
             // leader has lost nothing. It asks again when it begins there too.
             return;
@@ -420,8 +415,14 @@ impl Follower {
         self.told = Some(tail);
         let (incarnation, durable_end) = (self.me.incarnation, self.durable_end);
         let (damaged, full) = (self.damaged.summary(DAMAGED_RANGES_MAX), self.full);
-        let high_watermark = self.high_watermark;
+        // The leader would take the high watermark of an empty log as proof of a loss while its own metadata lags.
+        let high_watermark = if self.ends_at_agreed_start() { Offset::ZERO } else { self.high_watermark };
         self.send(Body::Position { incarnation, tail, durable_end, high_watermark, damaged, full }, effects);
+    }
+
+    /// Whether this log is empty, and ends no later than the metadata makes every replica begin.
+    fn ends_at_agreed_start(&self) -> bool {
+        self.history.tail().begins_anew() && self.log_end() <= self.trimmed_to
     }
 
     fn tell_progress(&self, effects: &mut Vec<FollowerEffect>) {

@@ -56,12 +56,15 @@ pub struct LeaderOptions {
     /// Whether the partition existed before this broker process started. If so, an operator may have replaced
     /// its files with older ones in between.
     pub may_be_set_back: bool,
+    /// The end of the archived records when the leadership began. Only committed records are archived, so a log that
+    /// ends sooner has lost some.
+    pub archived_end: Offset,
 }
 
 impl Default for LeaderOptions {
     fn default() -> Self {
         let (lag_max, window_bytes) = (Duration::from_secs(15), 4 * 1024 * 1024);
-        Self { readonly: false, lag_max, window_bytes, may_be_set_back: false }
+        Self { readonly: false, lag_max, window_bytes, may_be_set_back: false, archived_end: Offset::ZERO }
     }
 }
 
@@ -243,7 +246,10 @@ impl Leader {
                 self.maybe_commit(now, effects);
             }
             Event::Began if self.is_comparing() => {}
-            Event::Began => self.give_up_beyond_end(effects),
+            Event::Began => {
+                self.skip_archived(effects);
+                self.give_up_beyond_end(effects);
+            }
             Event::SetReadonly(readonly) => self.options.readonly = readonly,
             Event::Damaged(damaged) => self.on_damaged(damaged, effects),
             Event::Trimmed { start } => self.history.trim(start),

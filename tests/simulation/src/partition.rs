@@ -165,6 +165,7 @@ impl Partition {
                 | Effect::ProposeInSync(_)
                 | Effect::ReportLoss { .. }
                 | Effect::NoteEpoch { .. }
+                | Effect::SkipArchived { .. }
                 | Effect::GiveUpEnd { .. }
                 | Effect::GiveUp { .. }
                 | Effect::GiveWay { .. } => {

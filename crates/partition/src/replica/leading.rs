@@ -9,6 +9,7 @@ use liftbridge_replication::{Body, BrokerLife, Effect, Event, Leader, Message};
 use liftbridge_types::{BrokerId, Offset, Timestamp};
 
 use crate::errors::PublishError;
+use crate::housekeeping::begin_at;
 use crate::move_throttle::{Allowance, NewReplica, ReadPush};
 use crate::replica::metadata_change::MetadataChange;
 use crate::state::{LogFailed, OpenLog, refusal_for, stable_end};
@@ -214,7 +215,8 @@ impl Leading<'_> {
     pub(crate) fn give_way(&self, to: BrokerLife) {
         let context = &self.open.context;
         tracing::warn!(stream = %context.route.stream, partition = %context.route.partition, to = %to.id,
-            "another replica has more messages and should lead: this replica's files may be damaged or an older copy");
+            "another replica has more messages and should lead: that is normal after a crash or a power cut, and this \
+            replica gets the messages from it. Otherwise this replica's files may be damaged or an older copy");
         context.request(MetadataChange::GiveWay { epoch: self.leader.assignment().epoch, to });
     }
 
@@ -237,8 +239,31 @@ impl Leading<'_> {
         self.move_leader_to_healthier();
     }
 
+    /// Empties the log, which ends before the archive does, and continues it at the archive's `end`.
+    pub(crate) fn skip_archived(&mut self, end: Offset) {
+        let OpenLog { log, producers, damaged, parked, .. } = &mut *self.open;
+        let log_end = log.log_end();
+        *parked = false;
+        if let Err(error) = begin_at(log, (producers, damaged), end) {
+            return self.go_offline(error);
+        }
+        self.open.damaged.trim(end);
+        self.open.show_damage();
+        self.open.remove_released();
+        let context = &self.open.context;
+        tracing::warn!(stream = %context.route.stream, partition = %context.route.partition, %log_end,
+            archived_end = %end, "this replica has lost messages that the archive has, and continues after them");
+        context.published_state.show_log_end(end);
+        context.published_state.show_committed(&mut self.open.log, end);
+        self.step_alone(Event::DurableEnd { end: stable_end(&self.open.log) }, None);
+    }
+
     /// Gives up the lost end of the log. The log grows if the lost offsets reach beyond it.
     pub(crate) fn give_up_end(&mut self, offsets: Range<Offset>) {
+        if self.open.failure.is_some() {
+            // The log may still end before the archive does, and a gap would hide the archived records.
+            return;
+        }
         let lost = Damage::from_iter([offsets.clone()]);
         let outcome = self.open.give_up_end(offsets, self.leader.assignment().leader_epoch);
         self.open.context.published_state.show_committed(&mut self.open.log, self.leader.high_watermark());
@@ -267,13 +292,15 @@ impl Leading<'_> {
         match outcome {
             Ok(()) => tracing::error!(stream = %route.stream, partition = %route.partition, offsets = ?lost.ranges(),
                 "these lost messages are given up: readers skip their offsets"),
-            Err(error) => {
-                let failure = LogFailed::of(error);
-                let cause = PublishError::WentOffline { reason: failure.reason.clone() };
-                self.open.failure = Some(failure);
-                self.step_alone(Event::Resigned, Some(&cause));
-            }
+            Err(error) => self.go_offline(error),
         }
+    }
+
+    fn go_offline(&mut self, error: AppendError) {
+        let failure = LogFailed::of(error);
+        let cause = PublishError::WentOffline { reason: failure.reason.clone() };
+        self.open.failure = Some(failure);
+        self.step_alone(Event::Resigned, Some(&cause));
     }
 
     /// Gives up records that an operator set aside in the files here, if no other replica has them.

@@ -67,6 +67,7 @@ impl RoleHere {
                     lag_max: limits.replica_lag_max,
                     window_bytes: limits.replica_window_bytes,
                     may_be_set_back: metadata.incarnation.is_some_and(|life| life.get() > context.stream_id.get()),
+                    archived_end: context.published_state.archived_end(),
                 };
                 let elapsed = context.server.clock.elapsed();
                 Self::Leading(Box::new(Leader::new(me, assignment, state, options, elapsed)))
@@ -74,9 +75,9 @@ impl RoleHere {
             Role::Follower { leader } => {
                 let mut effects = Vec::new();
                 let leader_epoch = metadata.assignment.leader_epoch;
-                let follower = Follower::new(me, leader, leader_epoch, state, full, &mut effects)
-                    .after_unclean_election(metadata.assignment.unclean_epoch)
-                    .after_trim(metadata.assignment.trimmed_to);
+                let trimmed_to = metadata.assignment.trimmed_to;
+                let follower = Follower::new(me, leader, leader_epoch, state, trimmed_to, full, &mut effects)
+                    .after_unclean_election(metadata.assignment.unclean_epoch);
                 // At first, a follower only reports where its log ends.
                 context.send_messages(effects);
                 Self::Following(Box::new(follower))

@@ -49,11 +49,12 @@ impl PartitionMetadata {
         BrokerLife { id: broker.clone(), incarnation }
     }
 
-    /// The offset at which a log with this end has to begin at least. A leader that has lost archived records continues
-    /// after them. Otherwise it would give their offsets to other records.
+    /// The offset at which a log with this end has to begin at least. An only replica that has lost archived records
+    /// continues after them. Otherwise it would give their offsets to other records. A leader of several replicas first
+    /// asks the others, which may have committed records after the archived ones.
     pub(crate) fn start_min(&self, context: &PartitionContext, log_end: Offset) -> Offset {
         let archived_end = context.published_state.archived_end();
-        let lacks_archived = self.is_led_by(&context.broker_id) && log_end < archived_end;
+        let lacks_archived = !self.is_replicated() && self.is_led_by(&context.broker_id) && log_end < archived_end;
         if lacks_archived { archived_end.max(self.assignment.trimmed_to) } else { self.assignment.trimmed_to }
     }
 

@@ -7,6 +7,7 @@ mod failed_syncs;
 mod leadership;
 mod lost_ids;
 mod rot;
+mod set_back;
 mod throttling;
 mod trimming;
 mod unclean_elections;

@@ -346,7 +346,9 @@ impl Leading<'_> {
                     // The cycle that holds the message does this.
                     Effect::AddToBatch { .. } => {}
                     Effect::AdvanceHighWatermark { end } => {
-                        self.open.context.published_state.show_committed(&mut self.open.log, end);
+                        // An earlier effect may have given the leader an event that has committed more since.
+                        let high_watermark = self.leader.high_watermark();
+                        self.open.context.published_state.show_committed(&mut self.open.log, high_watermark);
                         self.open.measure_commit(end);
                     }
                     Effect::Acknowledge { id, offset, received_at, acknowledged_at } => {
@@ -376,6 +378,7 @@ impl Leading<'_> {
                     Effect::GiveWay { to } => self.give_way(to),
                     Effect::ReportLoss { offsets } => self.report_loss(offsets),
                     Effect::NoteEpoch { offset, epoch } => self.open.log.note_epoch_of_damaged(offset, epoch),
+                    Effect::SkipArchived { end } => self.skip_archived(end),
                     Effect::GiveUpEnd { offsets } => self.give_up_end(offsets),
                     Effect::GiveUp { offsets } => self.give_up(&offsets),
                 }

@@ -30,7 +30,7 @@ impl Fixture {
         };
         let me = BrokerLife { id: broker("b"), incarnation: BrokerIncarnation::new(5) };
         let mut effects = Vec::new();
-        let follower = Follower::new(me, broker("a"), EPOCH, log, false, &mut effects);
+        let follower = Follower::new(me, broker("a"), EPOCH, log, Offset::ZERO, false, &mut effects);
         let fixture = Self(follower);
         fixture.check_told_watermarks(&mut effects);
         (fixture, effects)
@@ -288,7 +288,7 @@ fn a_broker_that_begins_to_follow_says_at_once_what_it_cannot_read() {
     let me = BrokerLife { id: broker("b"), incarnation: BrokerIncarnation::new(5) };
     let log = LogState { damaged: damage(&[(0, 1)]), ..LogState::empty() };
     let mut effects = Vec::new();
-    Follower::new(me, broker("a"), EPOCH, log, false, &mut effects);
+    Follower::new(me, broker("a"), EPOCH, log, Offset::ZERO, false, &mut effects);
     assert_eq!(effects, [position_of(None, 0, &[(0, 1)])]);
 }
 
@@ -357,6 +357,6 @@ fn a_follower_without_room_says_so_once_and_takes_nothing_until_it_has_some() {
 fn a_broker_that_begins_to_follow_without_room_says_so_at_once() {
     let me = BrokerLife { id: broker("b"), incarnation: BrokerIncarnation::new(5) };
     let mut effects = Vec::new();
-    Follower::new(me, broker("a"), EPOCH, LogState::empty(), true, &mut effects);
+    Follower::new(me, broker("a"), EPOCH, LogState::empty(), Offset::ZERO, true, &mut effects);
     assert_eq!(effects, [full(None, 0, 0)]);
 }

@@ -3,9 +3,9 @@
 //!
 //! There are four reasons to ask:
 //!
-//! - **The log has lost records,** and its files prove that. The leader goes on only when another replica can supply
-//!   them, or when all have answered that they cannot and one of them can still follow. Otherwise it resigns, and the
-//!   partition waits.
+//! - **The log has lost records,** and its files or the archive prove that. The leader goes on only when another
+//!   replica can supply them, or when all have answered that they cannot and one of them can still follow. Otherwise it
+//!   resigns, and the partition waits.
 //! - **The server has restarted,** and too few replicas are in sync. Its files may have been set back without a trace,
 //!   for example to an old copy. Nothing speaks against its log, so it waits only for a while.
 //! - **A follower knows of committed records** that the leader has never had. That follower was away while the leader
@@ -21,7 +21,8 @@
 //! every committed record according to the metadata.
 //!
 //! A log that retention has emptied has no epoch left. Everything it held was committed, so only its end
-//! counts. If that end lies beyond the leader's, it proves a loss as the leader's own files would.
+//! counts. If that end lies beyond the leader's, it proves a loss as the leader's own files would. After an
+//! unclean election it may instead be the end of what that election gave up. Then the leader only skips those offsets.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -47,6 +48,8 @@ pub(super) struct Comparing {
     confirmations_needed: usize,
     /// The furthest end of a follower's emptied log. It still counts after that follower has left.
     emptied_end: Offset,
+    /// The same for the emptied logs whose records an unclean election may have given up.
+    outdated_end: Offset,
     /// When the leader stops waiting for answers.
     until: Duration,
 }
@@ -92,6 +95,7 @@ impl Leader {
             answers: BTreeMap::new(),
             confirmations_needed,
             emptied_end: Offset::ZERO,
+            outdated_end: Offset::ZERO,
             until: self.compared_by(),
         });
     }
@@ -101,12 +105,14 @@ impl Leader {
         if !self.is_comparing() && self.has_committed_more(&log) {
             self.begin_comparing(0);
         }
+        let may_be_outdated = self.may_predate_unclean_election(from);
         let Some(comparing) = &mut self.comparing else { return false };
         if self.history.judge(log.tail) == Verdict::Inside {
             self.history.learn_from(log.tail);
         }
         if log.tail.begins_anew() {
-            comparing.emptied_end = comparing.emptied_end.max(log.tail.end.min(log.high_watermark));
+            let furthest = if may_be_outdated { &mut comparing.outdated_end } else { &mut comparing.emptied_end };
+            *furthest = log.tail.end.min(log.high_watermark).max(*furthest);
         }
         comparing.answers.insert(from.clone(), log);
         match self.better_replica().cloned() {
@@ -120,6 +126,15 @@ impl Leader {
             None => {}
         }
         self.is_comparing()
+    }
+
+    /// Whether a follower's log may still be the one that it had before the latest unclean election. It is not if the
+    /// follower has every committed record, or has got the partition since.
+    fn may_predate_unclean_election(&self, id: &BrokerId) -> bool {
+        let assignment = self.replicas.assignment();
+        let Some(election) = assignment.unclean_epoch else { return false };
+        let is_newer = assignment.joined.iter().any(|life| life.id == *id && life.incarnation.get() > election.get());
+        !is_newer && !assignment.has_all(id)
     }
 
     /// The connection to a follower has closed. Its answer no longer counts, because it can neither lead nor send
@@ -159,6 +174,7 @@ impl Leader {
     /// Ends the comparison and continues with the leader's own log. Asks the followers that got no answer again
     /// where their logs end.
     pub(super) fn go_on(&mut self, effects: &mut Vec<Effect>) {
+        self.skip_archived(effects);
         if self.replicas.assignment().is_led_uncleanly() {
             self.give_up(self.unsupplied(), effects);
         }
@@ -169,9 +185,21 @@ impl Leader {
         followers.filter(|follower| !follower.is_inside()).for_each(|follower| follower.seek(now));
     }
 
+    /// Continues after the archived records if this log ends before them, so that no new record gets their offsets.
+    pub(super) fn skip_archived(&mut self, effects: &mut Vec<Effect>) {
+        let end = self.options.archived_end;
+        if self.log_end() < end {
+            self.history.reset(end);
+            self.damaged = Damage::default();
+            self.began_at = end;
+            self.high_watermark.advance(end);
+            effects.push(Effect::SkipArchived { end });
+        }
+    }
+
     /// Skips the lost offsets that lie beyond this log, so that no new record gets one of them.
     pub(super) fn give_up_beyond_end(&mut self, effects: &mut Vec<Effect>) {
-        let end = self.known_committed_end().max(self.replicas.assignment().given_up_end);
+        let end = self.known_committed_end().max(self.given_up_end());
         self.give_up(Damage::from_iter([self.log_end()..end]), effects);
     }
 
@@ -214,13 +242,19 @@ impl Leader {
 
     /// Whether this leader has to skip offsets that were given up. A running replica may still have some of them.
     fn lacks_given_up_offsets(&self) -> bool {
-        self.log_end() < self.replicas.assignment().given_up_end
+        self.log_end() < self.given_up_end()
     }
 
-    /// How far the partition was committed according to others: by a loss in the metadata, or by an emptied follower.
+    /// How far offsets were given up, according to the metadata or to an emptied follower.
+    fn given_up_end(&self) -> Offset {
+        let outdated_end = self.comparing.as_ref().map_or(Offset::ZERO, |comparing| comparing.outdated_end);
+        self.replicas.assignment().given_up_end.max(outdated_end)
+    }
+
+    /// How far the partition was committed according to a loss in the metadata, an emptied follower or the archive.
     fn known_committed_end(&self) -> Offset {
         let emptied_end = self.comparing.as_ref().map_or(Offset::ZERO, |comparing| comparing.emptied_end);
-        self.replicas.assignment().lost_end.max(emptied_end)
+        self.replicas.assignment().lost_end.max(emptied_end).max(self.options.archived_end)
     }
 
     /// The lost records that this leader must not go on without.
@@ -237,8 +271,18 @@ impl Leader {
         let Some(last) = unsupplied.ranges().last() else { return false };
         let is_partly_supplied = *unsupplied != self.lost();
         (last.end >= self.log_end() || is_partly_supplied)
+            && !self.has_archive_the_most()
             && self.others_with_all().next().is_none()
             && self.answers_that_count().all(|(_, log)| self.shared_end(log) < last.end)
+    }
+
+    /// Whether the archive has the lost records, and reaches as far as any follower that has answered. Then every
+    /// replica can continue after the archive, and none gives up a record for that.
+    fn has_archive_the_most(&self) -> bool {
+        let archived_end = self.options.archived_end;
+        self.log_end() < archived_end
+            && self.known_committed_end() == archived_end
+            && self.answers_that_count().all(|(_, log)| log.tail.end <= archived_end)
     }
 
     /// Up to where a follower's log is known to have the same records as this one.

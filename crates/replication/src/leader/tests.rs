@@ -390,6 +390,7 @@ impl Checker {
                 | Effect::GiveWay { .. }
                 | Effect::ReportLoss { .. }
                 | Effect::NoteEpoch { .. }
+                | Effect::SkipArchived { .. }
                 | Effect::GiveUpEnd { .. }
                 | Effect::GiveUp { .. } => {}
                 Effect::AdvanceHighWatermark { end } => {

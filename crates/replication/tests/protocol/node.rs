@@ -161,7 +161,8 @@ impl Node {
             }
             Role::Follower { leader } => {
                 let mut effects = Vec::new();
-                let follower = Follower::new(me, leader, assignment.leader_epoch, state, self.is_full, &mut effects);
+                let follower =
+                    Follower::new(me, leader, assignment.leader_epoch, state, Offset::ZERO, self.is_full, &mut effects);
                 self.state = State::Following(Box::new(follower));
                 self.carry_out_following(effects, None, around);
             }
@@ -333,6 +334,7 @@ impl Node {
             Effect::GiveWay { .. }
             | Effect::ReportLoss { .. }
             | Effect::NoteEpoch { .. }
+            | Effect::SkipArchived { .. }
             | Effect::GiveUpEnd { .. }
             | Effect::GiveUp { .. } => {
                 unreachable!("no files are set back or damaged here")

@@ -210,3 +210,21 @@ fn a_reported_loss_counts_even_if_the_files_no_longer_show_it() {
     assert!(fixture.tick(10).contains(&report()));
     assert_eq!(answer(&mut fixture, "b", 8), [Effect::GiveWay { to: life("b", 9) }]);
 }
+
+#[test]
+fn an_emptied_follower_that_may_be_from_before_an_unclean_election_proves_no_loss() {
+    let elected_earlier = |assignment: &mut Assignment| assignment.unclean_epoch = Some(LeaderEpoch::new(5));
+    let mut fixture = leader_with(log(&[(5, 0)], 4, 4, 4), elected_earlier);
+    answer_with(&mut fixture, "c", tail(None, 8));
+    let effects = fixture.tick(10);
+    assert!(!effects.contains(&report()), "{effects:?}");
+    assert_eq!(fixture.propose(0, AckPolicy::Leader, Some(8)), [let_in(0)], "no offset is given out twice");
+
+    // A replica that was added after the election has only the present history.
+    let mut fixture = leader_with(log(&[(5, 0)], 4, 4, 4), |assignment| {
+        elected_earlier(assignment);
+        assignment.joined = vec![life("c", 9)];
+    });
+    answer_with(&mut fixture, "c", tail(None, 8));
+    assert!(fixture.tick(10).contains(&report()));
+}

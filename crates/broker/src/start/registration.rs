@@ -1,6 +1,7 @@
 //! Registers this broker with the cluster, and reports which partitions have lost records.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use liftbridge_metadata_raft::RaftId;
 use liftbridge_partition::{Missing, spawn_blocking};
@@ -15,6 +16,9 @@ use crate::rules::{Registration, RegistrationStep};
 use crate::start::identity::Identity;
 use crate::start::lost_logs::LostLogs;
 use crate::streams::LocalReplicas;
+
+/// How often a server that waits for its registration asks the others whether it was removed.
+const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Registers this broker and reports everything it has lost. Returns when this node has carried out the metadata log
 /// up to the registration. With peers, this waits for them however long they take, unless one of them knows that this
@@ -38,7 +42,11 @@ pub(crate) async fn register(
                 follower.catch_up_during(node, propose(member, &mut registration, question)).await?
             }
             RegistrationStep::LookForLost(index) => {
-                follower.catch_up_to(node, index).await;
+                tokio::select! {
+                    biased;
+                    () = follower.catch_up_to(node, index) => {}
+                    reason = until_removed(member, question) => return Err(StartError::Join { reason }),
+                }
                 lost = look_for_lost(lost, &node.replicas, identity, missing).await?;
                 registration.on_looked(lost.logs())
             }
@@ -71,6 +79,18 @@ async fn propose(
         }
     }
     Ok(step)
+}
+
+/// Returns the reason once this server is known to be removed. A removed server gets no more metadata, so it may never
+/// get its own registration. It sends no heartbeats yet, whose answers would tell it.
+async fn until_removed(member: &Arc<ClusterMember>, question: &Question) -> String {
+    loop {
+        tokio::time::sleep(REMOVAL_CHECK_INTERVAL).await;
+        ask_whether_removed(member, question).await;
+        if let Some(reason) = member.expulsion() {
+            return reason;
+        }
+    }
 }
 
 /// Adds the logs that are lost, see [`LostLogs::look`].

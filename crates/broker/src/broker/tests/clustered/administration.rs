@@ -126,6 +126,26 @@ async fn a_dead_member_is_trouble_until_it_is_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_that_is_removed_before_it_gets_its_own_registration_stops_waiting() {
+    let cluster = Cluster::of(3).await;
+    let config = cluster.config(3, &FaultyVolume::new(3), addresses_to_join(3), false);
+    let (newcomer, start) = Broker::begin(config).await.unwrap();
+    let mut raft_status = newcomer.node.member.raft_status.clone();
+    raft_status.wait_for(|status| status.controller.is_some()).await.unwrap();
+    *cluster.network.behind.lock() = Some(id(3));
+    let removing = async {
+        let is_registered = |broker: &Broker| broker.node.member.metadata.state().brokers().get(&id(3)).is_some();
+        cluster.until("it is registered", is_registered).await;
+        remove(&cluster.brokers[0], &id(3), false).await.unwrap();
+    };
+    let (finished, ()) = tokio::join!(tokio::time::timeout(Duration::from_secs(30), start.finish()), removing);
+    let error = finished.expect("it asks whether it was removed").unwrap_err();
+    assert!(error.to_string().contains("was removed from its cluster"), "{error}");
+    newcomer.shutdown(Shutdown::Fast).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn partitions_that_lack_in_sync_replicas_are_listed_page_by_page_with_what_they_wait_for() {
     let cluster = Cluster::of(3).await;
     for (name, partitions, minimum) in [("b", 2, 3), ("a", 1, 4), ("fine", 1, 1)] {

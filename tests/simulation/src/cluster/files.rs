@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 
 use liftbridge_commitlog::scan::{ScanItem, log_files, scan_file};
-use liftbridge_commitlog::{MemoryVolume, Storage, Volume};
+use liftbridge_commitlog::{Batch, MemoryVolume, Storage, Volume};
 use liftbridge_dice::Dice;
 use liftbridge_types::Offset;
 
@@ -117,13 +117,22 @@ impl Files {
     /// The last offset of each batch with records and of each transaction marker that the log files have. It is found
     /// without the log's recovery, which is under test.
     pub(super) fn last_offsets(&self) -> Vec<Offset> {
+        self.last_offsets_of(&|batch| batch.header().record_count > 0 || batch.role().is_marker())
+    }
+
+    /// The same with the batches that compaction has left without records.
+    pub(super) fn last_offsets_of_all_batches(&self) -> Vec<Offset> {
+        self.last_offsets_of(&|_| true)
+    }
+
+    fn last_offsets_of(&self, counts: &dyn Fn(&Batch) -> bool) -> Vec<Offset> {
         let storage = MemoryVolume::new().directory("log");
         self.write(&*storage).expect("it is in memory");
         let mut offsets = Vec::new();
         for file in log_files(&*storage).expect("it is in memory") {
             let note = |item| {
                 if let ScanItem::Batch { batch, .. } = item
-                    && (batch.header().record_count > 0 || batch.role().is_marker())
+                    && counts(&batch)
                 {
                     offsets.extend(batch.header().end_offset().previous());
                 }
@@ -152,5 +161,16 @@ mod tests {
         log.append_marker(producer, true, LeaderEpoch::new(1), Timestamp::EPOCH).unwrap();
         log.close().unwrap();
         assert_eq!(Files::read(&*storage).unwrap().last_offsets(), [Offset::ZERO]);
+    }
+
+    #[test]
+    fn a_batch_without_records_counts_only_among_all_batches() {
+        let storage = MemoryVolume::new().directory("log");
+        let (mut log, _) = CommitLog::open(Arc::clone(&storage), LogOptions::default()).unwrap();
+        log.give_up_end(Offset::ZERO..Offset::new(3), LeaderEpoch::new(1)).unwrap();
+        log.close().unwrap();
+        let files = Files::read(&*storage).unwrap();
+        assert_eq!(files.last_offsets(), []);
+        assert_eq!(files.last_offsets_of_all_batches(), [Offset::new(2)]);
     }
 }

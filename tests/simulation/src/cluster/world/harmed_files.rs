@@ -268,9 +268,16 @@ impl World {
             };
             let Some((harm, older)) = harm.zip(plan.older.get(&partition.directory)) else { continue };
             let harmed = files.after(&harm, older);
-            let left = harmed.without_logs_that_lost_their_keys(&files).last_offsets();
-            let is_lost = |offset: &Offset| *offset >= partition.known.start && !left.contains(offset);
-            let first_lost = files.last_offsets().into_iter().find(is_lost);
+            let readable = harmed.without_logs_that_lost_their_keys(&files);
+            let first_lost_of = |offsets_of: fn(&Files) -> Vec<Offset>| {
+                let left = offsets_of(&readable);
+                offsets_of(&files).into_iter().find(|offset| *offset >= partition.known.start && !left.contains(offset))
+            };
+            // A server cannot know that a batch which it has lost had no records left. So it reports damage there,
+            // which only a complete replica can repair.
+            let first_lost_batch = || first_lost_of(Files::last_offsets_of_all_batches);
+            let first_lost = first_lost_of(Files::last_offsets)
+                .or_else(|| partition.complete.is_empty().then(first_lost_batch).flatten());
             // A server that has lost a whole log stops counting as a replica, even if the log had no record left.
             let first_lost = first_lost.or((harm == Harm::DeleteAll).then_some(partition.known.start));
             if first_lost.is_none_or(|offset| self.accepts_loss(plan, partition, &harm, offset)) {

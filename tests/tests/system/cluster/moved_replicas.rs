@@ -54,10 +54,10 @@ async fn a_server_without_a_replica_shows_the_end_of_a_paused_partition() {
     publish_values(&mut connect(cluster.members[0].running()).await, STREAM, 0, &["a", "b", "c"]).await;
     admin(cluster.members[0].running(), &["streams", "pause", STREAM]).await.succeeded();
     cluster.grow(&Options::default()).await;
-    cluster.until("the pause", "node-1", STREAM, |partition| partition.paused).await;
 
     let shown = admin(cluster.members[1].running(), &["streams", "describe", STREAM, "--format", "json"]).await;
     let shown: serde_json::Value = serde_json::from_str(&shown.succeeded()).unwrap();
+    assert_eq!(shown["partitions"][0]["paused"], true);
     assert_eq!(shown["partitions"][0]["high_watermark"], 3);
     assert_eq!(shown["partitions"][0]["log_end"], 3);
 }

@@ -35,7 +35,7 @@ def test_the_gap_behind_a_batch_that_a_future_leader_has_refused_is_retriable(cl
         return produce(connection, producer_id=7, epoch=0, sequence=sequence)
 
     def lead(server):
-        prefer = ["partitions", "prefer", "orders", "0", server.settings["clustering.server.id"]]
+        prefer = ["partitions", "prefer", "orders", "0", server.settings["LIFTBRIDGE_CLUSTERING_SERVER_ID"]]
         wait_until(lambda: server.try_admin(*prefer).returncode == 0, "the choice of a leader")
         with closing(Connection(server.address)) as connection:
             wait_until(lambda: produce(connection) == 0, "the new leader")

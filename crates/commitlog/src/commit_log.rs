@@ -10,6 +10,7 @@ pub(crate) mod claims;
 mod clean;
 mod compact;
 mod durability;
+mod holes;
 mod preallocation;
 mod producer_file;
 mod repair;
@@ -31,6 +32,7 @@ pub use alone::AppendRecordError;
 pub use append::Appended;
 #[cfg(test)]
 pub(crate) use claims::VOID_CLAIMS;
+pub use clean::Cleaning;
 pub(crate) use compact::COMPACTED_END;
 pub(crate) use durability::FailedSync;
 pub use durability::PendingSync;
@@ -47,7 +49,7 @@ use crate::file_names;
 use crate::known_damage::{KNOWN_DAMAGE, look_again};
 use crate::leader_epochs::LeaderEpochs;
 use crate::log_lock::LogLock;
-use crate::options::LogOptions;
+use crate::options::{LogOptions, RemovalRules};
 use crate::reader::LogView;
 use crate::recovery::{Evidence, Recovered, RecoveryReport, recover};
 use crate::segment::Segment;
@@ -134,8 +136,15 @@ pub struct CommitLog {
     merged: VecDeque<Arc<Segment>>,
     /// The log is compacted up to this offset. `None` until it is looked up.
     compacted_end: Option<Offset>,
-    /// Whether the last compaction pass ran out of memory for keys and left the rest to the next pass.
-    lacked_key_memory: bool,
+    /// Whether the last compaction pass left work to the next one, usually because it ran out of memory for keys.
+    has_unfinished_pass: bool,
+    /// See [`CommitLog::allow_removing_tombstones`].
+    tombstones_end: Offset,
+    /// Compaction has removed the tombstones before this offset. `None` until its file is read.
+    removed_tombstones_end: Option<Offset>,
+    removal_rules: RemovalRules,
+    /// The log start for which a hole was punched since the log was opened.
+    freed_before: Option<Offset>,
     /// The offsets that the file of known damage lists as unreadable.
     noted_damage: Damage,
     /// The damaged offsets that were set aside here. A file beside the log lists them.
@@ -240,7 +249,11 @@ impl CommitLog {
             workbench: Weak::new(),
             merged: VecDeque::new(),
             compacted_end: None,
-            lacked_key_memory: false,
+            has_unfinished_pass: false,
+            tombstones_end: Offset::ZERO,
+            removed_tombstones_end: None,
+            removal_rules: RemovalRules::default(),
+            freed_before: None,
             noted_damage: recovered.noted_damage,
             set_aside: recovered.set_aside,
             misses_set_aside: false,

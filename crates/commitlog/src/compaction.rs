@@ -11,7 +11,8 @@
 //!
 //! These rules hold even if a crash interrupts a pass:
 //! - A record with a key is removed only when a newer record of the key is committed and durable. The newest record
-//!   of each key stays, even if its value is empty.
+//!   of each key stays, even if its value is empty. Only the caller can
+//!   [let tombstones go](crate::CommitLog::allow_removing_tombstones).
 //! - A record without a key is removed once its time to live has passed. If the newest record of a key has expired,
 //!   compaction keeps only its key, hidden from readers. The key must stay, because a replica that was offline may
 //!   still have the older value and would otherwise keep it forever. As long as this log itself may have the older
@@ -94,8 +95,14 @@ pub struct Compaction {
     pub(crate) keys: NewestKeys,
     /// The time when the pass began.
     pub(crate) now: Timestamp,
+    /// The log start when the pass began.
+    pub(crate) log_start: Offset,
+    /// The tombstones before this offset go.
+    pub(crate) tombstones_end: Offset,
     /// The survey has read the keys up to this offset. `None` before the first run.
     pub(crate) surveyed_end: Option<Offset>,
+    /// The base offset of the first segment in which the survey has missed keys.
+    pub(crate) unread_from: Option<Offset>,
     /// The index of the next segment to rewrite.
     pub(crate) next: usize,
     pub(crate) limits: OutputLimits,
@@ -183,11 +190,12 @@ impl Compaction {
 
     fn go_on(&mut self, watch: &mut Watch<'_>) -> Result<(), CompactionError> {
         watch.workbench.check_open()?;
-        let surveyed_end = match self.surveyed_end {
-            Some(end) => end,
-            None => survey(&*self.storage, &self.segments, &self.dirty, &mut self.keys, &mut self.decisions, watch)?,
-        };
-        self.surveyed_end = Some(surveyed_end);
+        if self.surveyed_end.is_none() {
+            let Self { storage, segments, dirty, log_start, keys, decisions, .. } = self;
+            let surveyed = survey(&**storage, segments, dirty, *log_start, keys, decisions, watch)?;
+            self.surveyed_end = Some(surveyed.end);
+            self.unread_from = surveyed.unread_from;
+        }
         while self.done.is_none()
             && let Some(next) = self.next_segment()
         {
@@ -219,6 +227,8 @@ impl Compaction {
             let rule = Rule {
                 keys: &self.keys,
                 now: self.now,
+                log_start: self.log_start,
+                tombstones_end: self.tombstones_end,
                 stored_times,
                 compared_end,
                 needed_stamps,
@@ -243,7 +253,7 @@ impl Compaction {
     /// Older records that were replaced by records before this offset are gone by the time the latter are rewritten.
     pub(crate) fn compared_end(&self) -> Offset {
         let surveyed_end = self.surveyed_end.filter(|_| !self.is_outdated).unwrap_or_default();
-        self.left_from.map_or(surveyed_end, |left_from| surveyed_end.min(left_from))
+        [self.left_from, self.unread_from].into_iter().flatten().fold(surveyed_end, Offset::min)
     }
 
     /// Every record before this offset was compared with older ones. Only true once the log has taken all results.

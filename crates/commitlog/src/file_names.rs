@@ -12,6 +12,8 @@ pub(crate) const LEADER_EPOCHS: &str = "leader-epochs";
 pub(crate) const VOID_CLAIMS: &str = "void-claims";
 /// The offset up to which the log was compacted.
 pub(crate) const COMPACTED_END: &str = "compacted-end";
+/// The offset before which compaction has removed the tombstones.
+pub(crate) const TOMBSTONES_END: &str = "tombstones-end";
 /// Notes of the high watermark.
 pub(crate) const COMMITTED_END: &str = "committed-end";
 /// Offsets that were found unreadable.

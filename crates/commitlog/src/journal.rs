@@ -10,7 +10,8 @@
 //! no rules of its own for the journal: it finds its files as if it had synced them.
 //!
 //! Invariant: while the journal has an entry for a file, the bytes of that entry belong at that place. So a file with
-//! entries is never cut or replaced. [`Journal::directory`] settles the journal before it allows either.
+//! entries is never cut or replaced, and gets no hole. [`Journal::directory`] settles the journal before it
+//! allows that.
 
 mod covered_files;
 mod entry;
@@ -263,6 +264,7 @@ impl Journal {
             entries.push(EncodedEntry { header: entry.header()?, bytes: bytes.clone() });
             position = entry.end();
         }
+        debug_assert_eq!(position, sync.position() + sync.bytes(), "the entries have all bytes of the sync");
 
         let mut state = self.state.lock();
         let round_bytes = state.round.bytes();
@@ -354,6 +356,11 @@ impl Journal {
         self.settle_sealed(&mut sealed)?.round_failure.map_or(Ok(()), Err)
     }
 
+    /// Whether the file at `path` has an entry with bytes at or after `position`.
+    fn has_entries_from(&self, path: &str, position: u64) -> bool {
+        self.state.lock().covered.reaching(path, position).is_some()
+    }
+
     /// Settles the journal if a file `is_in_the_way`. Fails if one still is.
     fn make_way(&self, is_in_the_way: impl Fn(&CoveredFiles) -> Option<Arc<str>>) -> io::Result<()> {
         let in_the_way = || is_in_the_way(&self.state.lock().covered);
@@ -392,6 +399,7 @@ impl Journal {
             }
             state.sealed_bytes += std::mem::take(&mut state.bytes);
             state.must_settle = false;
+            debug_assert!(sealed.numbers.iter().all(|number| *number < writer.number()), "a sealed file gets no round");
             (writer.number(), state.failure.take())
         };
         let syncs = self.state.lock().covered.take_all();
@@ -417,6 +425,7 @@ impl Journal {
 
     /// The caller has locked `sealed`, so none of these files is cut or replaced meanwhile.
     fn sync_logs(&self, syncs: Vec<DueSync>) {
+        debug_assert!(self.sealed.is_locked(), "files are synced only while none can be cut or replaced");
         side_by_side::for_each(self.side_by_side, syncs, |due| {
             let outcome = due.sync.run();
             let mut state = self.state.lock();

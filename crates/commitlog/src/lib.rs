@@ -128,7 +128,7 @@ pub use batch::{
     empty_means_null, kafka_epoch, kafka_offset, kafka_producer_time, kafka_time, merged_offset,
 };
 pub use client_times::{ClientTimes, TimeGoal, TimeSearch, TimedOffset};
-pub use commit_log::{AppendRecordError, Appended, CommitLog, PendingSync, Repair, SetAside};
+pub use commit_log::{AppendRecordError, Appended, Cleaning, CommitLog, PendingSync, Repair, SetAside};
 pub use compaction::{Compaction, CompactionError, CompactionTotals};
 pub use directory_lock::{DirectoryLock, DirectoryLockError};
 pub use encryption::{
@@ -145,7 +145,7 @@ pub use liftbridge_types::{
 };
 pub use log_lock::LogLock;
 pub use log_records::LogRecords;
-pub use options::{CompactionOptions, LogOptions, RetentionLimits};
+pub use options::{CompactionOptions, LimitRule, LogOptions, RemovalRules, RetentionLimits};
 pub use parked_log::LogEnds;
 pub use paths_to::paths_to;
 pub use reader::{ForwardReader, LogView, SegmentSummary};

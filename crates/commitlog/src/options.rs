@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use liftbridge_types::{StreamCompression, SyncPolicy};
 
-/// How much a log keeps. Retention removes whole sealed segments, oldest first. It never removes the active segment.
+/// How much a log keeps. Retention removes the oldest records first. See [`LimitRule`] for how exact it is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RetentionLimits {
     /// Maximum bytes of batches. `None` = no limit.
@@ -13,6 +13,32 @@ pub struct RetentionLimits {
     pub messages: Option<u64>,
     /// A segment is removed once its newest record is older than this. `None` = no limit.
     pub age: Option<Duration>,
+}
+
+/// What a limit on bytes or records in [`RetentionLimits`] means.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LimitRule {
+    /// Whole segments are removed until the rest is within the limit. Large segments can leave almost nothing.
+    #[default]
+    WholeSegments,
+    /// The log keeps at most the limit, and at least three quarters of it, give or take a batch.
+    AtMost,
+    /// The log keeps at least the limit, as a partition of Kafka does.
+    AtLeast,
+}
+
+/// How a log removes its oldest records. See [`CommitLog::set_removal_rules`](crate::CommitLog::set_removal_rules).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RemovalRules {
+    /// What [`RetentionLimits::bytes`] means.
+    pub bytes: LimitRule,
+    /// What [`RetentionLimits::messages`] means.
+    pub messages: LimitRule,
+    /// Whether the log frees the part of a segment that lies before its start, by punching a hole into the file.
+    /// Release 0.1.3 of this library reads such a log, but never compacts that segment. Default: false.
+    pub punches_holes: bool,
 }
 
 /// How a log is compacted. Compaction keeps only the newest record of each key. With the defaults, every record can

@@ -56,7 +56,7 @@ impl LogView {
 
     /// Bytes of batches in the log.
     pub fn size_bytes(&self) -> u64 {
-        self.shared.segments().iter().map(|segment| segment.log_bytes()).sum()
+        self.shared.segments().iter().map(|segment| segment.kept_bytes()).sum()
     }
 
     /// The segments, oldest first. The last one is active, and the others are sealed.
@@ -156,7 +156,8 @@ impl ForwardReader {
                 }
                 Found::SegmentEnd => self.leave(&place.segment)?,
                 Found::Damage { file_position, resume } => {
-                    let from = self.next;
+                    // The log may have moved its start, and freed these bytes, during the read.
+                    let from = self.next.max(self.shared.log_start());
                     self.next = from.max(resume);
                     let file = place.segment.log_name().to_owned();
                     self.place = Some(place);

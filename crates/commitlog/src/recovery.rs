@@ -229,8 +229,12 @@ impl Recovery<'_> {
                 if summary.is_none() {
                     self.report.rebuilt.push(file_names::index(file.base)); // S2
                 }
-                segment.snapshot_index(self.storage)?;
-                segment.release_index();
+                match segment.snapshot_index(self.storage) {
+                    Ok(()) => segment.release_index(),
+                    // The index stays in memory. Only an open log can be cleaned to make room.
+                    Err(error) if error.is_disk_full() => {}
+                    Err(error) => return Err(error.into()),
+                }
                 segment
             }
         };

@@ -8,9 +8,10 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use liftbridge_types::Offset;
+use liftbridge_types::{LeaderEpoch, Offset};
 
 use crate::batch::{Batch, BatchError};
+use crate::checkpoint::Checkpoint;
 use crate::commit_log::ZEROS_BYTES_MAX;
 use crate::encryption::{LogKeys, segment_key};
 use crate::error::{KeyFileError, LogError, OpenError};
@@ -99,6 +100,16 @@ impl Rehearsal {
         self.recovered.log_start..self.recovered.log_end
     }
 
+    /// The end of the records that the log knows to be committed.
+    pub fn high_watermark(&self) -> Offset {
+        self.recovered.high_watermark
+    }
+
+    /// Each leader epoch with the offset of its first record, ascending.
+    pub fn leader_epochs(&self) -> &[(LeaderEpoch, Offset)] {
+        self.recovered.epochs.entries()
+    }
+
     /// What opening would find and repair.
     pub fn report(&self) -> &RecoveryReport {
         &self.recovered.report
@@ -151,15 +162,23 @@ impl Rehearsal {
     /// When the file cannot be read.
     pub fn scan(&self, file: &LogFile, mut visit: impl FnMut(ScanItem) -> bool) -> Result<(), LogError> {
         let segment = self.recovered.segments.iter().find(|segment| segment.base() == file.base);
-        let Some(segment) = segment.filter(|segment| !segment.is_locked()) else {
-            return scan_file(&*self.storage, file, visit);
-        };
-        scan_file(&*self.storage, file, |item| {
-            visit(match item {
-                ScanItem::Batch { file_position, batch } => open(segment, file_position, batch),
-                damaged @ ScanItem::Damaged { .. } => damaged,
-            })
+        let unlocked = segment.filter(|segment| !segment.is_locked());
+        scan_file(&*self.storage, file, |item| match (item, unlocked) {
+            (ScanItem::Batch { file_position, batch }, Some(segment)) => visit(open(segment, file_position, batch)),
+            // The log has freed the bytes before its start.
+            (ScanItem::Damaged { first, resume: Some(resume), .. }, _)
+                if first < resume && self.starts_at_or_after(resume) =>
+            {
+                true
+            }
+            (item, _) => visit(item),
         })
+    }
+
+    /// A running server may have moved the log start since the rehearsal. Its checkpoint says so.
+    fn starts_at_or_after(&self, offset: Offset) -> bool {
+        offset <= self.recovered.log_start
+            || Checkpoint::load(self.storage.below()).ok().flatten().flatten().is_some_and(|it| offset <= it.log_start)
     }
 }
 

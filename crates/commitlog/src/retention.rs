@@ -1,10 +1,14 @@
-//! Decides how many of the oldest segments retention may remove.
+//! Decides how much of the beginning of a log retention may remove.
 
 use std::time::Duration;
 
 use liftbridge_types::{Offset, Timestamp};
 
-use crate::options::RetentionLimits;
+use crate::options::{LimitRule, RemovalRules, RetentionLimits};
+
+/// With segments of a quarter of the limit, removing one leaves three quarters.
+const SEGMENTS_PER_LIMIT: u64 = 4;
+const SEGMENTS_PER_DOUBLING: usize = 32;
 
 /// The facts about a segment that the decision needs.
 #[derive(Clone, Copy, Debug)]
@@ -27,14 +31,16 @@ pub(crate) struct SegmentFacts {
 pub(crate) fn releasable(
     segments: &[SegmentFacts],
     limits: &RetentionLimits,
+    rules: &RemovalRules,
     now: Timestamp,
     high_watermark: Offset,
 ) -> usize {
     let Some((_, sealed)) = segments.split_last() else { return 0 };
     let committed = sealed.iter().take_while(|segment| segment.end <= high_watermark).count();
     let by_age = limits.age.map_or(0, |age| beyond_age(sealed, age, now));
-    let by_bytes = limits.bytes.map_or(0, |limit| beyond_sum(segments, limit, |segment| segment.bytes));
-    let by_messages = limits.messages.map_or(0, |limit| beyond_sum(segments, limit, |segment| segment.record_count));
+    let by_bytes = limits.bytes.map_or(0, |limit| beyond_sum(segments, limit, rules.bytes, |it| it.bytes));
+    let by_messages =
+        limits.messages.map_or(0, |limit| beyond_sum(segments, limit, rules.messages, |it| it.record_count));
     by_age.max(by_bytes).max(by_messages).min(committed)
 }
 
@@ -48,14 +54,29 @@ fn beyond_age(sealed: &[SegmentFacts], age: Duration, now: Timestamp) -> usize {
     dated_count + due.iter().skip(dated_count).take_while(|segment| !segment.is_damaged).count()
 }
 
-/// Counts the leading segments that must go so that the rest stays within `limit`.
-fn beyond_sum(segments: &[SegmentFacts], limit: u64, measure: impl Fn(&SegmentFacts) -> u64) -> usize {
-    let mut sum = 0u64;
-    let kept = segments.iter().rev().take_while(|segment| {
-        sum = sum.saturating_add(measure(segment));
-        sum <= limit
+/// Counts the leading segments that go because of `limit`.
+fn beyond_sum(segments: &[SegmentFacts], limit: u64, rule: LimitRule, measure: impl Fn(&SegmentFacts) -> u64) -> usize {
+    let kept_min = match rule {
+        LimitRule::WholeSegments => 0,
+        LimitRule::AtMost => limit - limit / SEGMENTS_PER_LIMIT,
+        LimitRule::AtLeast => limit,
+    };
+    let mut rest = segments.iter().map(&measure).fold(0, u64::saturating_add);
+    let removed = segments.iter().take_while(|segment| {
+        let is_beyond = rest > limit;
+        rest = rest.saturating_sub(measure(segment));
+        is_beyond && rest >= kept_min
     });
-    segments.len() - kept.count().max(1)
+    removed.count()
+}
+
+/// The size at which a segment is rolled under [`LimitRule::AtMost`], so that whole segments can go.
+///
+/// The size doubles while segments pile up. Otherwise a small limit and a fast publisher would leave tens of thousands
+/// of files between two cleanings.
+pub(crate) fn share_of_limit(limit: u64, segment_count: usize) -> u64 {
+    let doublings = u32::try_from(segment_count / SEGMENTS_PER_DOUBLING).unwrap_or(u32::MAX);
+    (limit / SEGMENTS_PER_LIMIT).max(1).saturating_mul(2_u64.saturating_pow(doublings))
 }
 
 #[cfg(test)]
@@ -78,7 +99,10 @@ mod tests {
     #[track_caller]
     fn check(limits: RetentionLimits, now_secs: u64, high_watermark: u64, expected: usize) {
         let now = Timestamp::EPOCH.plus(Duration::from_secs(now_secs));
-        assert_eq!(releasable(&segments(), &limits, now, Offset::new(high_watermark)), expected);
+        assert_eq!(
+            releasable(&segments(), &limits, &RemovalRules::default(), now, Offset::new(high_watermark)),
+            expected
+        );
     }
 
     #[test]
@@ -105,7 +129,11 @@ mod tests {
             empty.iter().for_each(|n| segments[*n].newest_time = None);
             damaged.iter().for_each(|n| segments[*n].is_damaged = true);
             let now = Timestamp::EPOCH.plus(Duration::from_secs(now_secs));
-            assert_eq!(releasable(&segments, &limits, now, Offset::MAX), expected, "{empty:?} {damaged:?}");
+            assert_eq!(
+                releasable(&segments, &limits, &RemovalRules::default(), now, Offset::MAX),
+                expected,
+                "{empty:?} {damaged:?}"
+            );
         };
         check(&[0, 1], &[], 0, 2);
         check(&[0, 1], &[0], 0, 0);
@@ -118,7 +146,7 @@ mod tests {
     fn the_active_segment_always_stays() {
         let all = RetentionLimits { bytes: Some(0), messages: Some(0), age: Some(Duration::ZERO) };
         check(all, 1_000_000, 100, 9);
-        assert_eq!(releasable(&[], &all, Timestamp::MAX, Offset::MAX), 0);
+        assert_eq!(releasable(&[], &all, &RemovalRules::default(), Timestamp::MAX, Offset::MAX), 0);
     }
 
     #[test]

@@ -13,6 +13,9 @@ use crate::segment::Segment;
 use crate::segment_index::SegmentIndex;
 use crate::shared::{Segments, Shared};
 
+/// How much more than the wanted bytes is read at once. After an index was rebuilt, a block can have a whole hole.
+const WINDOW_EXTRA_BYTES: u64 = 1024 * 1024;
+
 /// Reads batches in descending offset order, down to the oldest remaining record.
 #[derive(Debug)]
 pub struct ReverseReader {
@@ -68,6 +71,8 @@ impl ReverseReader {
                     self.end = lowest.header().base_offset;
                     return Ok(block.batches);
                 }
+                // The log may have moved its start, and freed these bytes, during the read.
+                (None, Some(_)) if self.end <= self.shared.log_start() => {}
                 (None, Some((offsets, file_position))) => return Err(self.skip(offsets, segment, file_position)),
                 // No batch of this segment lies below the end.
                 (None, None) => self.end = segment.base(),
@@ -108,12 +113,16 @@ impl ReverseReader {
         }
         let to = bounds.to.unwrap_or(u64::MAX).min(segment.log_bytes());
         let mut scanner = BatchScanner::new(&*file, segment.log_name(), bounds.from, to, segment.base())
-            .with_window(to.saturating_sub(bounds.from));
+            .with_window(to.saturating_sub(bounds.from).min(bytes.saturating_add(WINDOW_EXTRA_BYTES)));
         let mut block = Block { batches: Vec::new(), damage: None };
         let mut expected = segment.base().plus(bounds.offset_delta);
         while let Some(scanned) = scanner.step()? {
             match scanned {
                 Scanned::Batch { batch, .. } if batch.header().base_offset >= self.end => break,
+                // Removed batches stay in the file until they get a hole.
+                Scanned::Batch { batch, .. } if batch.header().end_offset() <= self.shared.log_start() => {
+                    expected = batch.header().end_offset();
+                }
                 Scanned::Batch { file_position, batch } => {
                     let offsets = batch.header().base_offset..batch.header().end_offset();
                     expected = offsets.end;

@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use liftbridge_types::{Offset, Timestamp};
@@ -36,6 +36,8 @@ pub(crate) struct Segment {
     is_locked: AtomicBool,
     /// See [`Segment::stored_by`]. In nanoseconds.
     stored_by: AtomicI64,
+    /// See [`Segment::removed_bytes`].
+    removed_bytes: AtomicU64,
 }
 
 /// The current end of a segment, with its counts and times.
@@ -95,6 +97,7 @@ impl Segment {
             key: OnceLock::new(),
             is_locked: AtomicBool::new(false),
             stored_by: AtomicI64::new(i64::MAX),
+            removed_bytes: AtomicU64::new(0),
         }
     }
 
@@ -166,6 +169,20 @@ impl Segment {
     /// How many bytes of the log file hold batches.
     pub(crate) fn log_bytes(&self) -> u64 {
         self.extent.read().log_bytes
+    }
+
+    /// How many of these bytes lie before the log start, as of the last cleaning or trim since the log was opened.
+    pub(crate) fn removed_bytes(&self) -> u64 {
+        self.removed_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn note_removed_bytes(&self, bytes: u64) {
+        self.removed_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// The bytes of the batches that the log still keeps.
+    pub(crate) fn kept_bytes(&self) -> u64 {
+        self.log_bytes().saturating_sub(self.removed_bytes())
     }
 
     /// The offset after the last record.

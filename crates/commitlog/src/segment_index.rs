@@ -94,6 +94,11 @@ impl SegmentIndex {
         self.position_before(after)
     }
 
+    /// The position of a batch that begins at or before `file_position`.
+    pub(crate) fn position_up_to(&self, file_position: u64) -> u64 {
+        self.position_before(self.entries.partition_point(|entry| u64::from(entry.file_position) <= file_position))
+    }
+
     /// An offset delta at or before the first record with this `time` or a later one.
     pub(crate) fn offset_of_time(&self, time: Timestamp) -> u64 {
         let after = self.entries.partition_point(|entry| entry.time <= time);

@@ -190,6 +190,16 @@ pub trait StorageFile: Send + Sync + fmt::Debug {
     /// The error of the medium.
     fn truncate(&self, bytes: u64) -> io::Result<()>;
 
+    /// Gives the space of the first `bytes` bytes back to the file system. They read as zeros afterwards, and the file
+    /// keeps its length. A medium that cannot do that leaves the file as it is.
+    ///
+    /// # Errors
+    /// The error of the medium.
+    fn punch_hole(&self, bytes: u64) -> io::Result<()> {
+        let _ = bytes;
+        Ok(())
+    }
+
     /// Drops the cached content of the file, so that later reads come from the medium. Bytes that still wait to be
     /// written stay cached. This is needed after a failed sync: the operating system may keep showing bytes that
     /// never reach the medium. Best effort.

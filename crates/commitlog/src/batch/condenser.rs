@@ -8,6 +8,8 @@
 //!
 //! The remains of an expired record are marked as expired and are never longer than the record.
 
+use std::time::Duration;
+
 use liftbridge_types::{Codec, Compression, Offset};
 
 use crate::batch::records::Walk;
@@ -102,14 +104,13 @@ impl Condenser {
         Ok(changed_count)
     }
 
-    /// Like [`Self::push`], for a batch with a Kafka section. Its records do not expire, so only their keys decide.
+    /// Like [`Self::push`], for a batch with a Kafka section.
     pub(crate) fn push_kafka(
         &mut self,
         batch: &Batch,
         needs_stamp: bool,
-        is_replaced: impl Fn(&[u8], Offset) -> bool,
+        stays: impl Fn(Offset, &KafkaRecord<'_>) -> bool,
     ) -> Result<u32, BatchError> {
-        let stays = |offset, record: &KafkaRecord<'_>| !record.key.is_some_and(|key| is_replaced(key, offset));
         let kept = batch.kafka_part(*batch.header(), stays)?;
         let header = *kept.header();
         if header.record_count == 0 {
@@ -121,6 +122,22 @@ impl Condenser {
             self.last = Some(Last { at, header, role: kept.role(), is_changed: false });
         }
         Ok(batch.header().record_count - header.record_count)
+    }
+
+    /// Adds a batch without records that covers the offsets from `start` up to the batch `next`.
+    pub(crate) fn cover(&mut self, start: Offset, next: &BatchHeader) {
+        let count = next.base_offset.since(start);
+        let header = BatchHeader {
+            base_offset: start,
+            leader_epoch: next.leader_epoch,
+            append_time: next.append_time.minus(Duration::from_nanos(count)),
+            last_offset_delta: u32::try_from(count.saturating_sub(1)).unwrap_or(u32::MAX),
+            ..BatchHeader::unplaced()
+        };
+        let at = self.bytes.len();
+        self.seal_last(at);
+        self.bytes.resize(at + HEADER_BYTES, 0);
+        self.last = Some(Last { at, header, role: BatchRole::Plain, is_changed: true });
     }
 
     /// Compresses the records of the batch at position `at` with the original codec, if that still makes them

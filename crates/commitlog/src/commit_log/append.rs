@@ -263,7 +263,9 @@ impl CommitLog {
         let Some(newest) = segments.last() else { return self.begin_segment() };
         let log_bytes = newest.log_bytes();
         let unaddressable = log_bytes + bytes > SEGMENT_BYTES_LIMIT || end.since(newest.base()) > u64::from(u32::MAX);
-        let full = log_bytes >= self.options.segment_bytes_max || unaddressable;
+        let full = log_bytes >= self.options.segment_bytes_max
+            || unaddressable
+            || self.has_share_of_limit(newest, segments.len());
         let lacks_key = self.options.encryption && newest.key().is_none();
         let goes_back = newest.times().is_some_and(|(_, newest)| newest >= first);
         if log_bytes > 0 && (full || lacks_key || goes_back || self.is_due_by_age(newest, last)) {
@@ -323,10 +325,16 @@ impl CommitLog {
     }
 
     pub(super) fn begin_segment(&mut self) -> Result<(), AppendError> {
-        let segment = Arc::new(Segment::empty(self.log_end()));
+        let segment = Segment::empty(self.log_end());
         if self.options.encryption {
             self.make_key(&segment)?;
         }
+        self.activate(segment)
+    }
+
+    /// Creates the file of an empty segment, which gets the next appends.
+    pub(super) fn activate(&mut self, segment: Segment) -> Result<(), AppendError> {
+        let segment = Arc::new(segment);
         let file = segment.create_file(self.storage())?;
         let mut segments = self.shared.segments().to_vec();
         segments.push(segment.clone());

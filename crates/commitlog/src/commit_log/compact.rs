@@ -19,7 +19,7 @@ use liftbridge_types::{Offset, Timestamp};
 use super::CommitLog;
 use crate::compaction::decisions::Decisions;
 use crate::compaction::newest_keys::NewestKeys;
-use crate::compaction::plan::{Plan, SegmentFacts, plan};
+use crate::compaction::plan::{Plan, SegmentFacts, plan, ready};
 use crate::compaction::workbench::Workbench;
 use crate::compaction::{CompactedSegment, Compaction, CompactionTotals, OutputLimits};
 use crate::error::{AppendError, LogError};
@@ -32,8 +32,19 @@ use crate::stored_times::stored_times;
 /// The file with the offset before which every record was compared with older ones. Its magic is stored on disk:
 /// never reuse it.
 pub(crate) const COMPACTED_END: OffsetNote = OffsetNote { name: file_names::COMPACTED_END, magic: *b"LBC\x01" };
+/// The file with the offset before which the tombstones are removed. Without it, each opening would need a pass.
+const TOMBSTONES_END: OffsetNote = OffsetNote { name: file_names::TOMBSTONES_END, magic: *b"LBR\x01" };
 
 impl CommitLog {
+    /// Lets compaction remove the tombstones before `end`, once it has removed the values that they delete. A tombstone
+    /// is a Kafka record without a value, or the key of an expired record.
+    ///
+    /// A reader or a replica that has such a value and has not got its tombstone never learns of the deletion. So call
+    /// this only for offsets that all of them have passed. The log forgets it when it is closed.
+    pub fn allow_removing_tombstones(&mut self, end: Offset) {
+        self.tombstones_end = end;
+    }
+
     /// Begins a pass of compaction if there is enough to do and no other pass is running. Of the records below
     /// `high_watermark`, only the newest of each key stays. This call does no work on files yet.
     pub fn begin_compaction(&mut self, now: Timestamp, high_watermark: Offset) -> Option<Compaction> {
@@ -48,13 +59,21 @@ impl CommitLog {
             .zip(&times)
             .map(|(segment, times)| facts(segment, times.map(|times| (times.first, times.newest))))
             .collect();
-        if self.lacked_key_memory {
+        if self.has_unfinished_pass {
             // The last pass already found enough to do, and this one finishes its work.
             options.dirty_percent_min = 0;
         }
         // A record that a crash may still remove does not replace older ones.
         let committed = self.decided_ends(high_watermark).decided_end.min(self.durable_end());
-        let Plan { segment_count, dirty_from } = plan(&facts, &options, self.compacted_end(), now, committed)?;
+        let dirty_from = self.compacted_end();
+        let tombstones_end = self.tombstones_end.min(self.shared.compared_end());
+        let ready = ready(&facts, &options, now, committed);
+        let has_tombstones = tombstones_end > self.log_start()
+            && tombstones_end > self.removed_tombstones_end()
+            && ready.last().is_some_and(|last| last.end >= dirty_from);
+        let for_tombstones = has_tombstones.then_some(Plan { segment_count: ready.len(), dirty_from });
+        let Plan { segment_count, dirty_from } =
+            plan(&facts, &options, dirty_from, now, committed).or(for_tombstones)?;
         let workbench = Arc::<Workbench>::default();
         self.workbench = Arc::downgrade(&workbench);
         Some(Compaction {
@@ -66,7 +85,10 @@ impl CommitLog {
             dirty: dirty_from..committed,
             keys: NewestKeys::new(options.keys_bytes_max, dirty_from),
             now,
+            log_start: self.log_start(),
+            tombstones_end,
             surveyed_end: None,
+            unread_from: None,
             next: 0,
             limits: OutputLimits {
                 segment_bytes_max: self.options.segment_bytes_max,
@@ -97,9 +119,19 @@ impl CommitLog {
         }
         let Some(done) = compaction.done.take() else {
             if let Some(end) = compaction.compacted_end() {
-                let end = end.min(self.log_end());
+                let mut end = end.min(self.log_end());
+                let compared_before = self.shared.compared_end();
+                // An earlier pass had to leave a segment unchanged, and this one did not. But it lacked the keys that
+                // the earlier one had read, so that segment may still have their old values.
+                if compared_before < compaction.dirty.start && compared_before < compaction.compared_end() {
+                    end = end.min(compared_before);
+                }
                 self.note_compacted_end(end, end.min(compaction.compared_end()))?;
-                self.lacked_key_memory = compaction.ready_end().is_some_and(|ready_end| end < ready_end);
+                if compaction.tombstones_end > self.log_start().max(self.removed_tombstones_end()) {
+                    TOMBSTONES_END.write(self.storage(), compaction.tombstones_end)?;
+                    self.removed_tombstones_end = Some(compaction.tombstones_end);
+                }
+                self.has_unfinished_pass = compaction.ready_end().is_some_and(|ready_end| end < ready_end);
             }
             return Ok(false);
         };
@@ -194,6 +226,12 @@ impl CommitLog {
         end
     }
 
+    /// If it is unknown, it is 0, which only costs a pass.
+    fn removed_tombstones_end(&mut self) -> Offset {
+        let read = || TOMBSTONES_END.read(&*self.shared.storage).ok().flatten().unwrap_or_default();
+        *self.removed_tombstones_end.get_or_insert_with(read)
+    }
+
     /// Notes that everything before `end` was processed, and that no segment before `compared_end` had to stay
     /// unchanged. Only `compared_end` is stored on disk, so the rest is processed again after the log is reopened.
     fn note_compacted_end(&mut self, end: Offset, compared_end: Offset) -> Result<(), AppendError> {
@@ -210,6 +248,8 @@ impl CommitLog {
     pub(super) fn forget_compacted(&mut self, start: Offset) -> Result<(), LogError> {
         self.end_compaction();
         if self.compacted_end() > start {
+            TOMBSTONES_END.remove(self.storage())?;
+            self.removed_tombstones_end = Some(Offset::ZERO);
             COMPACTED_END.remove(self.storage())?;
             self.compacted_end = Some(Offset::ZERO);
             self.shared.set_compared_end(Offset::ZERO);
@@ -219,5 +259,5 @@ impl CommitLog {
 }
 
 fn facts(segment: &Segment, times: Option<(Timestamp, Timestamp)>) -> SegmentFacts {
-    SegmentFacts { end: segment.end(), bytes: segment.log_bytes(), times }
+    SegmentFacts { end: segment.end(), bytes: segment.kept_bytes(), times }
 }

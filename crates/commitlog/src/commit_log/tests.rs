@@ -2,6 +2,8 @@
 //! `recovery/tests.rs`.
 
 mod clocks;
+mod holes;
+mod limits;
 mod on_disk;
 mod parking;
 mod retention;

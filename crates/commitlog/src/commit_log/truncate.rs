@@ -89,9 +89,11 @@ impl CommitLog {
                 shorter.update_extent(|extent| extent.damaged.push(reached..end));
             }
             let ends_damaged = shorter.ends_damaged();
+            // In the active segment, a hole would look like a torn write once the checkpoint is lost.
+            let may_have_hole = shorter.extent().damaged.iter().any(|offsets| offsets.start < self.log_start());
             segments.push(Arc::new(shorter));
             self.shared.replace_segments(segments);
-            if ends_damaged {
+            if ends_damaged || may_have_hole {
                 // Damaged bytes may be lost completely later. The name of a new segment is the only lasting record of
                 // where they end.
                 self.begin_segment()?;

@@ -33,6 +33,10 @@ impl Decisions {
         {
             self.newest_markers.insert(stamp.id, batch.header().base_offset);
         }
+        self.is_committed(batch)
+    }
+
+    pub(crate) fn is_committed(&self, batch: &Batch) -> bool {
         self.view.outcome_of(batch) == BatchOutcome::Committed
     }
 

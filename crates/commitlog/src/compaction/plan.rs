@@ -36,12 +36,8 @@ pub(crate) fn plan(
     now: Timestamp,
     high_watermark: Offset,
 ) -> Option<Plan> {
-    let (_, sealed) = segments.split_last()?;
-    let is_ready = |segment: &&SegmentFacts| {
-        segment.end <= high_watermark && segment.times.is_none_or(|(_, newest)| now.since(newest) >= options.lag_min)
-    };
-    let segment_count = sealed.iter().take_while(is_ready).count();
-    let ready = sealed.get(..segment_count)?;
+    let ready = ready(segments, options, now, high_watermark);
+    let segment_count = ready.len();
     let clean_count = ready.partition_point(|segment| segment.end <= compacted_end);
     let dirty = ready.get(clean_count..).filter(|dirty| !dirty.is_empty())?;
 
@@ -50,6 +46,20 @@ pub(crate) fn plan(
     let oldest = dirty.iter().find_map(|segment| segment.times).map(|(first, _)| first);
     let is_overdue = options.lag_max.zip(oldest).is_some_and(|(lag, oldest)| now.since(oldest) >= lag);
     (is_much || is_overdue).then_some(Plan { segment_count, dirty_from: compacted_end })
+}
+
+/// The oldest segments, as far as they may be rewritten.
+pub(crate) fn ready<'a>(
+    segments: &'a [SegmentFacts],
+    options: &CompactionOptions,
+    now: Timestamp,
+    high_watermark: Offset,
+) -> &'a [SegmentFacts] {
+    let sealed = segments.split_last().map_or(segments, |(_, sealed)| sealed);
+    let is_ready = |segment: &&SegmentFacts| {
+        segment.end <= high_watermark && segment.times.is_none_or(|(_, newest)| now.since(newest) >= options.lag_min)
+    };
+    sealed.split_at(sealed.iter().take_while(is_ready).count()).0
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use std::time::Duration;
 use liftbridge_types::{Offset, Timestamp};
 
 use crate::batch::condenser::{Condenser, Fate};
-use crate::batch::{BatchHeader, BatchRole};
+use crate::batch::{Batch, BatchHeader, BatchRole};
 use crate::batch_scanner::{BatchScanner, OFFSETS_IN_SEGMENT_MAX, Scanned};
 use crate::compaction::decisions::Decisions;
 use crate::compaction::newest_keys::NewestKeys;
@@ -21,6 +21,7 @@ use crate::compaction::{CompactedSegment, CompactionError, OutputLimits, Watch, 
 use crate::error::LogError;
 use crate::file_copy::copy_range;
 use crate::file_names;
+use crate::kafka::KafkaRecord;
 use crate::record::RecordParts;
 use crate::segment::Segment;
 use crate::segment_walk::{WalkPlan, walk};
@@ -36,11 +37,16 @@ const SYNC_BYTES: u64 = 16 * 1024 * 1024;
 const MERGED_SEGMENTS_MAX: usize = 16;
 
 /// Decides which records stay.
+#[derive(Clone, Copy)]
 pub(crate) struct Rule<'a> {
     /// The records that have a newer one with the same key.
     pub(crate) keys: &'a NewestKeys,
     /// The current time.
     pub(crate) now: Timestamp,
+    /// The bytes of earlier records may be a hole.
+    pub(crate) log_start: Offset,
+    /// The tombstones before this offset go. An earlier pass has removed the values that they delete.
+    pub(crate) tombstones_end: Offset,
     /// When the records of the segment were stored. Their own times may be wrong.
     pub(crate) stored_times: Option<StoredTimes>,
     /// All older records that a record before this offset replaced are gone.
@@ -51,6 +57,12 @@ pub(crate) struct Rule<'a> {
 }
 
 impl Rule<'_> {
+    /// Only committed tombstones have removed older values. Damage can hide the outcome of a transaction.
+    fn for_batch(&self, batch: &Batch) -> Self {
+        let keeps_tombstones = batch.header().base_offset >= self.tombstones_end || !self.decisions.is_committed(batch);
+        if keeps_tombstones { Self { tombstones_end: Offset::ZERO, ..*self } } else { *self }
+    }
+
     fn needs_stamp(&self, batch: &BatchHeader) -> bool {
         self.needed_stamps.is_none_or(|needed| {
             let next = needed.get(needed.partition_point(|offsets| offsets.end <= batch.base_offset));
@@ -62,11 +74,18 @@ impl Rule<'_> {
         let has_expired = || batch.may_expire && record.has_expired(self.append_time(batch, record), self.now);
         match record.key {
             Some(key) if self.keys.is_replaced(key, offset) => Fate::Goes,
+            Some(_) if offset < self.tombstones_end && (record.is_null() || has_expired()) => Fate::Goes,
             // Another replica may still have the older value and must learn that it was replaced.
             Some(_) if offset < self.compared_end && has_expired() && !record.is_remains() => Fate::Expires,
             None if has_expired() => Fate::Goes,
             _ => Fate::Stays,
         }
+    }
+
+    /// Whether a record of a Kafka producer stays. Such records do not expire.
+    fn keeps_kafka(&self, offset: Offset, record: &KafkaRecord<'_>) -> bool {
+        let is_spent_tombstone = record.value.is_none() && offset < self.tombstones_end;
+        !record.key.is_some_and(|key| is_spent_tombstone || self.keys.is_replaced(key, offset))
     }
 
     /// The append time of the batch, corrected so that the record gets the time when it was stored.
@@ -89,6 +108,8 @@ pub(crate) struct Rewrite<'a> {
     bytes: u64,
     condenser: Condenser,
     dropped_count: u64,
+    /// Whether a segment had a hole. Without the new file, each pass would copy that segment again.
+    replaces_hole: bool,
 }
 
 struct Output {
@@ -103,7 +124,16 @@ impl<'a> Rewrite<'a> {
     /// An empty one.
     pub(crate) fn new(storage: &'a dyn Storage, limits: OutputLimits) -> Self {
         let condenser = Condenser::default();
-        Self { storage, limits, replaced: Vec::new(), output: None, bytes: 0, condenser, dropped_count: 0 }
+        Self {
+            storage,
+            limits,
+            replaced: Vec::new(),
+            output: None,
+            bytes: 0,
+            condenser,
+            dropped_count: 0,
+            replaces_hole: false,
+        }
     }
 
     /// Whether `segment` can be added to the same file.
@@ -138,7 +168,7 @@ impl<'a> Rewrite<'a> {
         rule: &Rule<'_>,
         watch: &mut Watch<'_>,
     ) -> Result<bool, CompactionError> {
-        if !segment.extent().damaged.is_empty() {
+        if segment.extent().damaged.iter().any(|offsets| offsets.end > rule.log_start) {
             return Ok(false);
         }
         let source = open(self.storage, segment)?;
@@ -149,21 +179,36 @@ impl<'a> Rewrite<'a> {
         let limit = segment.log_bytes();
         let mut scanner = BatchScanner::new(&*source, segment.log_name(), 0, limit, segment.base());
         let mut dropped_count = 0;
+        let mut follows_hole = false;
+        let mut has_hole = false;
         while let Some(scanned) = scanner.step()? {
+            if let Scanned::Damaged { resume: Some((_, offset)), .. } = scanned
+                && segment.base() < offset
+                && offset <= rule.log_start
+            {
+                // A crash may have left intact batches between the zeros. They go, too.
+                self.undo(begin)?;
+                follows_hole = true;
+                continue;
+            }
             let Scanned::Batch { file_position, batch } = scanned else { return self.undo(begin) };
             let Ok(batch) = segment.open_batch(batch) else { return self.undo(begin) };
+            if std::mem::take(&mut follows_hole) {
+                self.begin_output(segment, 0, watch)?;
+                self.condenser.cover(segment.base(), batch.header());
+                has_hole = true;
+            }
             watch.advance(batch.bytes().len() as u64)?;
             let batch =
                 if rule.decisions.is_needless_marker(&batch) { batch.header_alone(BatchRole::Plain) } else { batch };
             let header = batch.header();
+            let rule = rule.for_batch(&batch);
             let fate = |offset, record: &RecordParts<'_>| rule.fate(header, offset, record);
             let pushed = match header.is_kafka {
                 _ if rule.decisions.is_aborted(&batch) => {
                     self.condenser.push(&batch, rule.needs_stamp(header), |_, _| Fate::Goes)
                 }
-                true => self
-                    .condenser
-                    .push_kafka(&batch, rule.needs_stamp(header), |key, at| rule.keys.is_replaced(key, at)),
+                true => self.condenser.push_kafka(&batch, rule.needs_stamp(header), |at, it| rule.keeps_kafka(at, it)),
                 false => self.condenser.push(&batch, rule.needs_stamp(header), fate),
             };
             let Ok(dropped) = pushed else { return self.undo(begin) };
@@ -184,6 +229,7 @@ impl<'a> Rewrite<'a> {
             self.bytes = limit;
         }
         self.dropped_count += dropped_count;
+        self.replaces_hole |= has_hole;
         self.replaced.push(Arc::clone(segment));
         Ok(true)
     }
@@ -242,7 +288,7 @@ impl<'a> Rewrite<'a> {
     /// The file is read again to build its index and to check it, so that a wrong bit does not destroy intact old
     /// records.
     pub(crate) fn finish(self, watch: &Watch<'_>) -> Result<Option<CompactedSegment>, CompactionError> {
-        let is_worth_it = self.replaced.len() > 1 || self.dropped_count > 0;
+        let is_worth_it = self.replaced.len() > 1 || self.dropped_count > 0 || self.replaces_hole;
         let (Some(output), Some(first), Some(last), true) =
             (self.output, self.replaced.first(), self.replaced.last(), is_worth_it)
         else {

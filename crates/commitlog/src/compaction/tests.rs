@@ -1,5 +1,6 @@
 mod expiring;
 mod histories;
+mod tombstones;
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;

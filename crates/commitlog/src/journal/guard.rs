@@ -40,7 +40,10 @@ impl GuardedDirectory {
         // If the log was missing, it begins anew.
         self.journal.state.lock().covered.give_up_missing_in(&self.path);
         self.journal.make_way(|covered| covered.reaching(&path, 0))?;
-        work().inspect(|_| self.journal.state.lock().covered.forget_failure(&path))
+        let done = work()?;
+        debug_assert!(!self.journal.has_entries_from(&path, 0), "{path} was replaced while it had entries");
+        self.journal.state.lock().covered.forget_failure(&path);
+        Ok(done)
     }
 
     /// Notes that the file with this name is gone.
@@ -125,10 +128,15 @@ impl GuardedFile {
     fn journal(&self) -> io::Result<Arc<Journal>> {
         self.journal.upgrade().ok_or_else(|| io::Error::other("its journal is closed"))
     }
+
+    fn has_entries_from(&self, position: u64) -> bool {
+        self.journal.upgrade().is_some_and(|journal| journal.has_entries_from(&self.path, position))
+    }
 }
 
 impl StorageFile for GuardedFile {
     fn append(&self, position: u64, buffers: &mut [IoSlice<'_>]) -> io::Result<()> {
+        debug_assert!(!self.has_entries_from(position), "a write at {position} of {} changes an entry", self.path);
         self.below.append(position, buffers)
     }
 
@@ -147,7 +155,17 @@ impl StorageFile for GuardedFile {
 
     fn truncate(&self, bytes: u64) -> io::Result<()> {
         self.journal()?.make_way(|covered| covered.reaching(&self.path, bytes))?;
-        self.below.truncate(bytes)
+        self.below.truncate(bytes)?;
+        debug_assert!(!self.has_entries_from(bytes), "{} was cut before the end of its entries", self.path);
+        Ok(())
+    }
+
+    fn punch_hole(&self, bytes: u64) -> io::Result<()> {
+        // After a crash, the entries would fill the hole again, and the disk may have no room for that.
+        self.journal()?.make_way(|covered| covered.reaching(&self.path, 0))?;
+        self.below.punch_hole(bytes)?;
+        debug_assert!(!self.has_entries_from(0), "{} got a hole while it had entries", self.path);
+        Ok(())
     }
 
     fn drop_cache(&self) -> io::Result<()> {

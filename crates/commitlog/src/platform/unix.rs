@@ -38,6 +38,23 @@ pub(crate) fn write_vectored_at(file: &File, buffers: &[IoSlice<'_>], position: 
     Ok(rustix::io::pwritev(file, buffers, position)?)
 }
 
+/// Frees the first `bytes` bytes of a file, if its file system can.
+#[cfg(target_os = "linux")]
+pub(crate) fn punch_hole(file: &File, bytes: u64) -> io::Result<()> {
+    use rustix::fs::{FallocateFlags, fallocate};
+
+    match fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, 0, bytes) {
+        Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
+        punched => Ok(punched?),
+    }
+}
+
+/// Other systems have no such call that safe Rust can make.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn punch_hole(_: &File, _: u64) -> io::Result<()> {
+    Ok(())
+}
+
 pub(crate) fn file_id(metadata: &Metadata) -> io::Result<FileId> {
     Ok(FileId { device: metadata.dev(), inode: metadata.ino() })
 }

@@ -31,6 +31,10 @@ pub(crate) fn write_vectored_at(_: &File, _: &[IoSlice<'_>], _: u64) -> io::Resu
     unsupported()
 }
 
+pub(crate) fn punch_hole(_: &File, _: u64) -> io::Result<()> {
+    unsupported()
+}
+
 pub(crate) fn file_id(_: &Metadata) -> io::Result<FileId> {
     unsupported()
 }

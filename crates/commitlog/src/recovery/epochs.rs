@@ -45,8 +45,11 @@ impl Recovery<'_> {
             let first = file.base.plus(block.offset_delta);
             let mut scanner = BatchScanner::new(&*log, segment.log_name(), block.from, summary.log_bytes, first);
             let mut newest = None;
-            while let Ok(Some(Scanned::Batch { batch, .. })) = scanner.step() {
-                newest = Some(batch.header().leader_epoch);
+            // The block may begin in a hole.
+            while let Ok(Some(scanned)) = scanner.step() {
+                if let Scanned::Batch { batch, .. } = scanned {
+                    newest = Some(batch.header().leader_epoch);
+                }
             }
             return Ok(newest);
         }

@@ -298,6 +298,11 @@ impl StorageFile for DiskFile {
         self.file.set_len(bytes)
     }
 
+    fn punch_hole(&self, bytes: u64) -> io::Result<()> {
+        self.check_changeable()?;
+        platform::punch_hole(&self.file, bytes)
+    }
+
     fn drop_cache(&self) -> io::Result<()> {
         platform::drop_cache(&self.file)
     }

@@ -405,6 +405,12 @@ impl StorageFile for FaultyFile {
         })
     }
 
+    /// The zeros are as durable as a write, and the room comes back only with the file.
+    fn punch_hole(&self, bytes: u64) -> io::Result<()> {
+        let zeros = vec![0; file_position(bytes.min(self.bytes()?))?];
+        self.volume.operate_partly(self.life, |medium, fault| medium.append(&self.inode, 0, &zeros, fault))
+    }
+
     fn drop_cache(&self) -> io::Result<()> {
         self.volume.operate(self.life, |_| {
             self.inode.content.lock().drop_cache();

@@ -174,6 +174,11 @@ impl StorageFile for MemoryFile {
         Ok(())
     }
 
+    fn punch_hole(&self, bytes: u64) -> io::Result<()> {
+        self.bytes.write().iter_mut().take(file_position(bytes)?).for_each(|byte| *byte = 0);
+        Ok(())
+    }
+
     fn bytes(&self) -> io::Result<u64> {
         Ok(self.bytes.read().len() as u64)
     }

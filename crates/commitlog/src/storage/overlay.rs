@@ -52,6 +52,11 @@ impl OverlayDirectory {
         Ok(Self { files: Mutex::new(files.collect()), below })
     }
 
+    /// The directory as other processes have changed it since. Only for reading.
+    pub(crate) fn below(&self) -> &dyn Storage {
+        &*self.below
+    }
+
     /// Keeps the zeros at the end of a file as they are now, although another process may overwrite them. It looks at
     /// the last `bytes_max` bytes, from the end: the writer goes forward, so all before its newest byte is final.
     pub(crate) fn keep_last_zeros(&self, name: &str, bytes_max: u64) -> io::Result<()> {

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Appends one record with a time to live of `seconds`.
-fn append_expiring(log: &mut CommitLog, key: Option<&str>, seconds: &'static str) {
+pub(super) fn append_expiring(log: &mut CommitLog, key: Option<&str>, seconds: &'static str) {
     let value = format!("{} {}", log.log_end(), key.unwrap_or_default());
     let header = Header { name: TIME_TO_LIVE_HEADER.into(), value: seconds.into() };
     let mut builder = BatchBuilder::new();

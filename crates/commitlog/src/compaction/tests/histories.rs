@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
+use crate::{KAFKA_NULL_HEADER, KAFKA_NULL_MARK, RemovalRules};
 
 /// The records that a log must hold: all that no newer committed record has replaced.
 #[derive(Default)]
@@ -15,11 +16,16 @@ struct Model {
     maybe: Vec<(u64, Kept)>,
     durable_end: u64,
     committed_end: u64,
+    /// The log may have removed all records before this offset.
+    trimmed_end: u64,
+    /// The log may have removed the tombstones before this offset.
+    tombstones_end: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Kept {
     key: Option<Vec<u8>>,
+    /// Empty in a tombstone.
     value: Vec<u8>,
 }
 
@@ -63,8 +69,9 @@ impl World {
         self.log = None;
         loop {
             // A planned fault may affect the opening itself. The next attempt sees the medium in the resulting state.
-            if let Ok((log, report)) = CommitLog::open(self.volume.directory("log"), self.options) {
+            if let Ok((mut log, report)) = CommitLog::open(self.volume.directory("log"), self.options) {
                 assert_eq!(report.damaged, [], "nothing durable is ever lost");
+                log.set_removal_rules(RemovalRules { punches_holes: true, ..RemovalRules::default() });
                 self.log = Some(log);
                 return;
             }
@@ -72,7 +79,7 @@ impl World {
     }
 
     fn step(&mut self, serial: usize, action: u8, amount: u8) {
-        match action % 16 {
+        match action % 18 {
             0..=5 => self.append(serial, amount),
             6 | 7 => drop(self.log().sync()),
             8 => self.commit(),
@@ -87,6 +94,8 @@ impl World {
             }
             13 => self.truncate(amount),
             14 => self.volume.fail_operation(u64::from(amount % 24), std::io::ErrorKind::Other),
+            15 => self.trim(amount),
+            16 => self.allow_removing_tombstones(amount),
             _ => self.crash(),
         }
         self.model.durable_end = self.model.durable_end.max(self.log().durable_end().get());
@@ -97,11 +106,15 @@ impl World {
         let mut builder = BatchBuilder::new();
         let record = |number: u8| {
             let key = (amount.wrapping_add(number) % 6).checked_sub(1).map(|key| vec![b'a' + key]);
-            Kept { key, value: format!("{serial}-{number}").repeat(1 + usize::from(amount) / 16).into() }
+            let is_tombstone = key.is_some() && (serial + usize::from(number)).is_multiple_of(4);
+            let repeat_count = if is_tombstone { 0 } else { 1 + usize::from(amount) / 16 };
+            Kept { key, value: format!("{serial}-{number}").repeat(repeat_count).into() }
         };
         let records: Vec<Kept> = (0..=amount % 4).map(record).collect();
         for Kept { key, value } in &records {
-            builder.push(key.as_deref(), value, &[]).unwrap();
+            let mark =
+                value.is_empty().then(|| Header { name: KAFKA_NULL_HEADER.into(), value: KAFKA_NULL_MARK.into() });
+            builder.push(key.as_deref(), value, mark.as_slice()).unwrap();
         }
         let (base, epoch) = (self.log().log_end().get(), LeaderEpoch::new(self.epoch));
         if self.log().append(&mut builder, epoch, Timestamp::EPOCH).is_err() {
@@ -146,6 +159,20 @@ impl World {
         }
     }
 
+    fn trim(&mut self, amount: u8) {
+        let committed = Offset::new(self.model.committed_end);
+        let start = self.log().log_start().plus(u64::from(amount % 6)).min(committed);
+        // The next opening may find the new start even if this call fails.
+        drop(self.log().trim(start, committed));
+        self.model.trimmed_end = self.model.trimmed_end.max(start.get());
+    }
+
+    fn allow_removing_tombstones(&mut self, amount: u8) {
+        let end = self.model.committed_end.saturating_sub(u64::from(amount % 6));
+        self.log().allow_removing_tombstones(Offset::new(end));
+        self.model.tombstones_end = self.model.tombstones_end.max(end);
+    }
+
     fn crash(&mut self) {
         self.log = None;
         self.volume.crash();
@@ -157,11 +184,13 @@ impl World {
     }
 
     /// Checks that offsets ascend and that all records were appended. A record may be missing only if a newer one of
-    /// its key is committed.
+    /// its key is committed, or if it is a tombstone that may go and no older record of its key is left.
     fn check(&mut self) {
         let Self { log: Some(log), model, .. } = self else { return };
         let end = log.log_end().get();
         assert!(end >= model.durable_end, "log ends at {end}, {} was durable", model.durable_end);
+        let start = log.log_start().get();
+        assert!(start <= model.trimmed_end, "log starts at {start}");
         let mut seen = BTreeMap::new();
         let mut reader = log.view().reader(Offset::ZERO);
         while reader.next_offset() < log.log_end() {
@@ -179,10 +208,17 @@ impl World {
                 seen.insert(offset, kept);
             }
         }
-        for (offset, kept) in model.records.range(..end).filter(|(offset, _)| !seen.contains_key(offset)) {
+        for (offset, kept) in model.records.range(start..end).filter(|(offset, _)| !seen.contains_key(offset)) {
             let mut newer = model.records.range(offset + 1..model.committed_end.max(offset + 1));
             let is_replaced = kept.key.is_some() && newer.any(|(_, newer)| newer.key == kept.key);
-            assert!(is_replaced, "offset {offset} is missing, and nothing has replaced {kept:?}");
+            let has_older = seen.range(start..*offset).any(|(_, older)| older.key == kept.key);
+            let is_spent = kept.value.is_empty() && *offset < model.tombstones_end && !has_older;
+            assert!(is_replaced || is_spent, "offset {offset} is missing, and nothing has replaced {kept:?}");
+        }
+        for (offset, kept) in seen.range(start..).filter(|(_, kept)| kept.key.is_some()) {
+            let newest = model.records.range(..end).rfind(|(_, newer)| newer.key == kept.key);
+            let returns = newest.is_some_and(|(newest, _)| !seen.contains_key(newest));
+            assert!(!returns, "offset {offset} has outlived the tombstone of {kept:?}");
         }
         model.records.split_off(&end);
         model.records.extend(seen.split_off(&model.durable_end));

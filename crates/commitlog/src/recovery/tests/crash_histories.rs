@@ -7,6 +7,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::error::ReadError;
+use crate::options::{LimitRule, RemovalRules};
 
 /// The records that a log must hold after a crash, by offset, and its durable end.
 #[derive(Default)]
@@ -46,6 +47,7 @@ fn run(seed: u64, steps: &[(u8, u8)]) {
                 let _ = log.park(Offset::new(model.durable_end));
             }
             12 => truncate_modelled(&mut log, &mut model, *amount),
+            13 if amount % 2 == 0 => trim_modelled(&mut log, &mut model, *amount),
             13 => clean_modelled(&mut log, &mut model),
             14 if amount % 3 == 0 => copy_modelled(&mut log, &mut model, *amount),
             14 => volume.fail_operation(u64::from(*amount % 12), std::io::ErrorKind::Other),
@@ -68,10 +70,16 @@ fn reopen(volume: &FaultyVolume) -> CommitLog {
     let compression = Compression::of(Codec::Lz4);
     let segment_bytes_max = if volume.operation_count().is_multiple_of(2) { 700 } else { 3000 };
     let options = LogOptions { segment_bytes_max, retention, compression: compression.into(), ..options() };
+    let rules = match volume.operation_count() % 3 {
+        0 => RemovalRules::default(),
+        1 => RemovalRules { messages: LimitRule::AtLeast, punches_holes: true, ..RemovalRules::default() },
+        _ => RemovalRules { messages: LimitRule::AtMost, punches_holes: true, ..RemovalRules::default() },
+    };
     loop {
         // A planned fault may affect the opening itself. The next attempt sees the medium in the resulting state.
-        if let Ok((log, report)) = CommitLog::open(volume.directory("log"), options) {
+        if let Ok((mut log, report)) = CommitLog::open(volume.directory("log"), options) {
             assert_eq!(report.damaged, [], "nothing durable is ever lost");
+            log.set_removal_rules(rules);
             return log;
         }
     }
@@ -127,6 +135,14 @@ fn truncate_modelled(log: &mut CommitLog, model: &mut Model, amount: u8) {
     }
 }
 
+fn trim_modelled(log: &mut CommitLog, model: &mut Model, amount: u8) {
+    let start = log.log_start().plus(u64::from(amount / 16)).get().min(model.durable_end);
+    // The next opening may find the new start even if this call fails.
+    let _ = log.trim(Offset::new(start), Offset::new(model.durable_end));
+    model.log_start = model.log_start.max(start);
+    model.durable_end = model.durable_end.max(log.durable_end().get());
+}
+
 fn clean_modelled(log: &mut CommitLog, model: &mut Model) {
     if log.clean(Timestamp::EPOCH, Offset::new(model.durable_end)).is_err() {
         // The next opening may remove the segments that this call announced before it failed.
@@ -160,6 +176,10 @@ fn check_against(log: &CommitLog, model: &mut Model) {
         }
         for record in batches.iter().flat_map(|batch| batch.records()) {
             let record = record.unwrap();
+            // The log may start inside a batch.
+            if record.offset < log.log_start() {
+                continue;
+            }
             assert_eq!(record.offset.get(), expected, "offsets are dense");
             let value = record.value.to_vec();
             if model.maybe.contains(&(expected, value.clone())) && expected >= model.durable_end {

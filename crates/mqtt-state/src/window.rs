@@ -115,6 +115,7 @@ impl Window {
 
     /// Adds a new message that is sent with [`Self::free_id`].
     pub fn push(&mut self, packet_id: PacketId, source: Source, terms: DeliveryTerms) {
+        debug_assert!(packet_id != 0 && self.index_of(packet_id).is_none(), "the id {packet_id} is not free");
         self.last_id = packet_id;
         self.messages.push_back(InFlight { packet_id, source: Some(source), terms, is_sent: true });
     }
@@ -145,6 +146,7 @@ impl Window {
 
     /// Messages are sent in their order, so the sent ones come first.
     fn sent_count(&self) -> usize {
+        debug_assert!(self.messages.iter().is_sorted_by_key(|message| !message.is_sent), "a repeat was passed over");
         self.messages.partition_point(|message| message.is_sent)
     }
 }

@@ -173,7 +173,25 @@ impl DeferredMessages {
         if entry.page.is_empty() {
             self.entries.remove(&id);
         }
+        self.check(id);
         result
+    }
+
+    /// Asserts what the fields promise about one page.
+    fn check(&self, id: PageId) {
+        let Some(entry) = self.entries.get(&id) else {
+            return debug_assert!(!self.due.contains(&id), "{id:?} is due without a message");
+        };
+        let Entry { page, listed, .. } = &**entry;
+        debug_assert!(
+            entry.timer().is_none_or(|timer| self.timers.contains(&(timer, id)) != self.due.contains(&id)),
+            "{id:?} has a delayed message, so it either waits or is due"
+        );
+        debug_assert!(listed.is_sorted_by_key(|message| message.offset), "{id:?} is listed out of order");
+        debug_assert!(
+            listed.iter().all(|message| page.delayed.contains(message.offset) && message.due >= page.earliest_due),
+            "{id:?} lists a message that is not delayed, or is due before the page"
+        );
     }
 
     pub(crate) fn load(&mut self, id: PageId, page: DeferredPage) {

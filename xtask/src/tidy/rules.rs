@@ -13,7 +13,11 @@ const PURE: &[&str] = &[
     "crates/commitlog/src/",
     "crates/metadata-raft/src/apply/",
     "crates/metadata-raft/src/state/",
+    "crates/metadata-raft/src/planner/",
     "crates/broker/src/rules/",
+    "crates/queues/src/",
+    "crates/mqtt-state/src/",
+    "crates/links/src/rules/",
 ];
 const IMPURE_CALLS: &[&str] = &[
     "Instant::now",

@@ -169,6 +169,12 @@ impl<'a> Layout<'a> {
 
     /// Moves one replica. The new one takes the position of the old one.
     pub(super) fn shift(&mut self, at: usize, from: ServerNumber, to: ServerNumber, reason: MoveReason) {
+        debug_assert!(self.entries[at].replicas.contains(&from) && self.can_take(at, to));
+        debug_assert!(
+            !matches!(reason, MoveReason::DiskSpace | MoveReason::Evenness)
+                || self.servers.keeps_racks_apart(&self.entries[at].replicas, from, to),
+            "a step for {reason:?} harms the separation of racks"
+        );
         self.begin_step(at, reason);
         let entry = &mut self.entries[at];
         let bytes = entry.bytes;
@@ -185,6 +191,7 @@ impl<'a> Layout<'a> {
 
     /// Gives a partition one more replica.
     pub(super) fn add_replica(&mut self, at: usize, to: ServerNumber) {
+        debug_assert!(self.can_take(at, to));
         self.begin_step(at, MoveReason::ReplicaCount);
         let entry = &mut self.entries[at];
         let bytes = entry.bytes;
@@ -196,13 +203,20 @@ impl<'a> Layout<'a> {
 
     /// Makes another replica of an unpaused partition its preferred leader.
     pub(super) fn prefer(&mut self, at: usize, from: ServerNumber, to: ServerNumber) {
+        debug_assert!(self.entries[at].replicas.first() == Some(&from) && self.entries[at].replicas.contains(&to));
         self.begin_step(at, MoveReason::Evenness);
         self.entries[at].replicas.sort_by_key(|number| *number != to);
         self.transfer(from, to, |load| &mut load.led, 1);
     }
 
+    /// Whether the server is neither dead nor drained, and has no replica of the partition yet.
+    fn can_take(&self, at: usize, server: ServerNumber) -> bool {
+        self.servers[server].takes_replicas() && !self.entries[at].replicas.contains(&server)
+    }
+
     fn begin_step(&mut self, at: usize, reason: MoveReason) {
         let entry = &mut self.entries[at];
+        debug_assert!(reason != MoveReason::Evenness || !entry.is_fixed, "only safety may change this partition");
         entry.reason = Some(entry.reason.map_or(reason, |earlier| earlier.min(reason)));
         // The step is about to change `in_stream`, which is wrong from then on if it counts another stream.
         self.counted_stream.take_if(|counted| *counted != entry.stream);

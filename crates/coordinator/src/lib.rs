@@ -19,7 +19,7 @@ mod shard;
 mod shared_tables;
 mod slots;
 
-pub use machine::{Effects, Machine, Millis, Refused, Ticket};
+pub use machine::{Effects, Machine, Millis, Refused, Ticket, WallClock};
 pub use runtime::{CoordinatorError, CoordinatorRuntime, LedLog};
 pub use shard::{Commit, Shard};
 pub use shared_tables::{Holdings, SharedTable, SharedTables, TableUse, WARNING_PREFIX};

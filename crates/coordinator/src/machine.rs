@@ -9,7 +9,8 @@ use liftbridge_types::{Message, Offset};
 
 use crate::shared_tables::{SharedTable, TableUse};
 
-/// A time, in milliseconds since 1970. It never jumps while a machine lives.
+/// A time, in milliseconds since 1970. It never jumps while a machine lives, so it may differ from the
+/// [wall clock](WallClock).
 pub type Millis = i64;
 /// Stands for a request whose answer comes later.
 pub type Ticket = u64;
@@ -80,11 +81,38 @@ pub struct Effects<A> {
     pub answers: Vec<(Ticket, A)>,
     /// To be counted and logged.
     pub refusals: Vec<Refused>,
+    /// The runtime sets it before each request and each look.
+    pub wall_clock: WallClock,
 }
 
 impl<A> Default for Effects<A> {
     fn default() -> Self {
-        Self { records: Vec::new(), answers: Vec::new(), refusals: Vec::new() }
+        Self { records: Vec::new(), answers: Vec::new(), refusals: Vec::new(), wall_clock: WallClock::default() }
+    }
+}
+
+/// How the wall clock stands to the time of a machine. They differ after the clock was corrected.
+///
+/// The timers of a machine go by its own time, so that no session ends because a clock jumps. A time in a record goes
+/// by the wall clock, because the next leader compares it with that.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WallClock {
+    /// The time of the machine.
+    pub machine_time: Millis,
+    /// How far the wall clock is ahead of it.
+    pub lead: Millis,
+}
+
+impl WallClock {
+    /// The two clocks at one moment. They are not read at exactly the same time, so less than a second is no lead.
+    pub fn new(machine_time: Millis, wall_time: Millis) -> Self {
+        let lead = wall_time.saturating_sub(machine_time);
+        Self { machine_time, lead: if lead.saturating_abs() < 1000 { 0 } else { lead } }
+    }
+
+    /// What the wall clock would call a past time of the machine. A later time can only come from a record, and stays.
+    pub fn time_of(self, time: Millis) -> Millis {
+        if time <= self.machine_time { time.saturating_add(self.lead) } else { time }
     }
 }
 
@@ -95,4 +123,16 @@ pub struct Refused {
     pub table: &'static SharedTable,
     /// The client.
     pub owner: Option<Owner>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn past_times_follow_a_corrected_clock_and_times_from_records_stay() {
+        let corrected = WallClock::new(10_000, 70_000);
+        assert_eq!([9_000, 10_000, 50_000].map(|time| corrected.time_of(time)), [69_000, 70_000, 50_000]);
+        assert_eq!(WallClock::new(10_000, 10_003).time_of(9_000), 9_000);
+    }
 }

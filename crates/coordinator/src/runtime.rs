@@ -36,6 +36,11 @@ pub trait LedLog: Debug + Send + Sync + 'static {
     /// The time of the server's clock.
     fn now(&self) -> Timestamp;
 
+    /// Whether other servers confirm that time. Until then, nothing in the log expires.
+    fn is_clock_confirmed(&self) -> bool {
+        true
+    }
+
     /// Hands messages to the partition, in their order. Each is refused unless the leadership lasts. The outcomes come
     /// with the commits.
     fn append(&self, messages: Vec<Message>) -> BoxFuture<'_, Vec<oneshot::Receiver<PublishOutcome>>>;
@@ -133,6 +138,17 @@ impl<M: Machine> CoordinatorRuntime<M> {
         {
             running.beside = Some(AbortOnDropHandle::new(tokio::spawn(task())));
         }
+    }
+
+    /// Has all machines loaded again, because `make` gives them other settings now.
+    pub fn reload(&self) {
+        self.shards.lock().values().for_each(|running| running.shard.retire());
+    }
+
+    /// Has those machines loaded again whose time is no longer good enough for expiry. Call it regularly.
+    pub fn follow_clock(&self) {
+        let shards = Vec::from_iter(self.shards.lock().values().map(|running| Arc::clone(&running.shard)));
+        shards.iter().filter(|shard| shard.has_outdated_time()).for_each(|shard| shard.retire());
     }
 
     /// Looks at each loaded machine. What it has may not be committed yet.

@@ -6,6 +6,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use liftbridge_commitlog::kafka_time;
@@ -15,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::machine::{Machine, Millis, Refused, Ticket};
+use crate::machine::{Machine, Millis, Refused, Ticket, WallClock};
 use crate::runtime::{CoordinatorError, LedLog};
 use crate::shared_tables::SharedTables;
 
@@ -23,6 +24,8 @@ use crate::shared_tables::SharedTables;
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most records that wait while an earlier write is not committed.
 const WAITING_RECORDS_MAX: usize = 65_536;
+/// If the wall clock is set back by more, the machine is loaded again.
+const SET_BACK_MAX: Millis = 60_000;
 
 /// How far the machine has followed the log.
 #[derive(Clone, Debug)]
@@ -76,9 +79,12 @@ pub struct Shard<M: Machine> {
     progress: watch::Sender<Progress>,
     /// Notified when there are new records or an earlier deadline.
     has_work: Notify,
-    /// Its start by both clocks. Sessions must not end because the wall clock jumps.
-    began_at: Millis,
+    /// Its start by both clocks. Sessions must not end because the wall clock jumps. If that clock was not confirmed, the
+    /// machine begins in 1970, so that no stored time is due.
+    began_at: Option<Millis>,
     began: Instant,
+    /// Whether another machine has to take its place.
+    is_retired: AtomicBool,
 }
 
 /// What stands between a result and its client.
@@ -114,8 +120,9 @@ impl Commit<'_> {
 impl<M: Machine> Shard<M> {
     pub(crate) fn new(log: Box<dyn LedLog>, tables: Arc<SharedTables>) -> Self {
         Self {
-            began_at: kafka_time(log.now()),
+            began_at: log.is_clock_confirmed().then(|| kafka_time(log.now())),
             began: Instant::now(),
+            is_retired: AtomicBool::new(false),
             log,
             tables,
             loaded: Mutex::new(None),
@@ -180,7 +187,7 @@ impl<M: Machine> Shard<M> {
             return Err(CoordinatorError::Late);
         }
         let deadline = loaded.machine.deadline().unwrap_or(Millis::MAX);
-        loaded.machine.pass_time(self.now());
+        self.pass_time(&mut loaded.machine);
         let result = request(loaded);
         let is_due_earlier = loaded.machine.deadline().is_some_and(|due| due < deadline);
         let effects = loaded.machine.effects();
@@ -221,7 +228,10 @@ impl<M: Machine> Shard<M> {
 
     /// `None` while the machine is not loaded.
     pub(crate) fn look<T>(&self, look: impl FnOnce(&M) -> T) -> Option<T> {
-        self.loaded.lock().as_ref().map(|loaded| look(&loaded.machine))
+        let mut loaded = self.loaded.lock();
+        let machine = &mut loaded.as_mut()?.machine;
+        machine.effects().wall_clock = self.wall_clock();
+        Some(look(machine))
     }
 
     /// Makes its task look for work, and whether the leadership has ended.
@@ -229,7 +239,30 @@ impl<M: Machine> Shard<M> {
         self.has_work.notify_one();
     }
 
+    /// Ends the machine. The next request loads another one.
+    pub(crate) fn retire(&self) {
+        self.is_retired.store(true, Ordering::Relaxed);
+        self.wake();
+    }
+
+    /// Whether stored times would be due too early, or never. A machine whose time is only behind lets them expire
+    /// late. It stays, because a new one would abort the open transactions.
+    pub(crate) fn has_outdated_time(&self) -> bool {
+        self.log.is_clock_confirmed() && (self.began_at.is_none() || self.wall_clock().lead < -SET_BACK_MAX)
+    }
+
+    fn pass_time(&self, machine: &mut M) {
+        let wall_clock = self.wall_clock();
+        machine.effects().wall_clock = wall_clock;
+        machine.pass_time(wall_clock.machine_time);
+    }
+
+    fn wall_clock(&self) -> WallClock {
+        WallClock::new(self.now(), kafka_time(self.log.now()))
+    }
+
     fn now(&self) -> Millis {
-        self.began_at.saturating_add(self.began.elapsed().as_millis().try_into().unwrap_or(Millis::MAX))
+        let elapsed = self.began.elapsed().as_millis().try_into().unwrap_or(Millis::MAX);
+        self.began_at.unwrap_or_default().saturating_add(elapsed)
     }
 }

@@ -17,7 +17,7 @@ use crate::table::{EXPIRED_AT_ONCE_MAX, Entry, Table};
 const PAGE_BYTES: usize = 64 * 1024;
 const PAGE_TOPICS: usize = 4096;
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct StoredMessage {
     routed: RoutedMessage,
     stored_at: Millis,
@@ -39,6 +39,10 @@ impl Entry for StoredMessage {
 
     fn owner(&self) -> Option<&Owner> {
         self.routed.owner.as_ref()
+    }
+
+    fn stored_time(&mut self) -> Option<&mut Millis> {
+        Some(&mut self.stored_at)
     }
 
     fn memory_bytes(&self) -> u64 {

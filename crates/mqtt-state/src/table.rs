@@ -7,7 +7,7 @@ use std::ops::RangeBounds;
 use bytes::Bytes;
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::Record;
-use liftbridge_coordinator::{Effects, Holdings, Refused, SharedTable, Slot, Slots, TableUse};
+use liftbridge_coordinator::{Effects, Holdings, Millis, Refused, SharedTable, Slot, Slots, TableUse};
 use liftbridge_types::{Message, Offset};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -18,7 +18,7 @@ use crate::encoding::{decode, encode};
 /// The most entries that expire in one step, so that requests get their turn.
 pub(crate) const EXPIRED_AT_ONCE_MAX: usize = 1000;
 
-pub(crate) trait Entry: Serialize + DeserializeOwned {
+pub(crate) trait Entry: Clone + Serialize + DeserializeOwned {
     type Key: Clone + Debug + Ord;
     const MEMORY: &'static SharedTable;
     const TABLE_BYTES_MAX: u64;
@@ -26,6 +26,8 @@ pub(crate) trait Entry: Serialize + DeserializeOwned {
     fn key(&self) -> &Self::Key;
     fn owner(&self) -> Option<&Owner>;
     fn memory_bytes(&self) -> u64;
+    /// The time from which its expiry counts.
+    fn stored_time(&mut self) -> Option<&mut Millis>;
 }
 
 #[derive(Debug)]
@@ -100,7 +102,7 @@ impl<E: Entry> Table<E> {
 
     pub(crate) fn put(&mut self, entry: E) {
         let slot = self.unlink(entry.key()).unwrap_or_else(|| self.slots.take());
-        self.write(slot, encode(&entry));
+        self.write(slot, self.record_of(&entry));
         self.link(Row { slot, entry: Box::new(entry) });
     }
 
@@ -113,6 +115,17 @@ impl<E: Entry> Table<E> {
 
     pub(crate) fn table_use(&self) -> TableUse {
         self.holdings.table_use(E::TABLE_BYTES_MAX)
+    }
+
+    /// The next leader compares the entry's time with the wall clock.
+    fn record_of(&self, entry: &E) -> Bytes {
+        let clock = self.effects.wall_clock;
+        if clock.lead == 0 {
+            return encode(entry);
+        }
+        let mut entry = entry.clone();
+        entry.stored_time().into_iter().for_each(|time| *time = clock.time_of(*time));
+        encode(&entry)
     }
 
     fn link(&mut self, row: Row<E>) {

@@ -69,6 +69,7 @@ pub enum StateFormat {
 pub struct Dispatcher {
     settings: QueueSettings,
     now: Millis,
+    wall_clock_lead: Millis,
     partitions: BTreeMap<StreamPartition, Partition>,
     pending: PendingRanges,
     deferred: DeferredMessages,
@@ -127,6 +128,7 @@ impl Dispatcher {
         Self {
             settings,
             now,
+            wall_clock_lead: 0,
             partitions: BTreeMap::new(),
             pending: PendingRanges::default(),
             deferred: DeferredMessages::default(),
@@ -239,8 +241,12 @@ impl Dispatcher {
             for mut pending in pending {
                 match &mut pending.phase {
                     // The former leader's clock may have been ahead. No message waits for more than its whole delay.
-                    Phase::Waiting { due, delay } => *due = self.now.saturating_add(*delay).min(*due),
-                    Phase::InFlight { until, .. } => pending.phase = self.inherited_lock(*until),
+                    Phase::Waiting { due, delay } => {
+                        *due = self.now.saturating_add(*delay).min(due.saturating_sub(self.wall_clock_lead));
+                    }
+                    Phase::InFlight { until, .. } => {
+                        pending.phase = self.inherited_lock(until.saturating_sub(self.wall_clock_lead));
+                    }
                     Phase::Available | Phase::DeadLettering { .. } => {}
                 }
                 self.pending.put(stream_partition, pending);
@@ -277,6 +283,12 @@ impl Dispatcher {
     /// Tells the time of the wall clock, by which delayed messages are due. Call it before each request.
     pub fn set_wall_time(&mut self, now: Millis) {
         self.deferred.set_time(now);
+    }
+
+    /// Tells how far the wall clock is ahead of the time of [`Self::advance_time`], which never jumps. Stored times go
+    /// by the wall clock, because the next leader compares them with that.
+    pub fn set_wall_clock_lead(&mut self, lead: Millis) {
+        self.wall_clock_lead = lead;
     }
 
     /// Ends the locks and the retry delays that are due. Call it before each request.

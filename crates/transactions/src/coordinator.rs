@@ -261,12 +261,19 @@ impl Coordinator {
     fn write(&mut self, slot: Slot) {
         let name = self.table.get(slot);
         let widened = name.and_then(|name| self.usual.add_to(slot, name, self.rules.participants_max));
-        let record = record::message(slot, widened.as_ref().or(name));
+        let stored = widened.or_else(|| name.cloned()).map(|name| self.by_wall_clock(name));
+        let record = record::message(slot, stored.as_ref());
         self.uncommitted.insert(slot);
         self.unwritten.remove(&slot);
         // Many partitions join at once, and each record has all before it.
         self.effects.records.pop_if(|last| last.key == record.key);
         self.effects.records.push(record);
+    }
+
+    /// The name with the times that records and operators get.
+    fn by_wall_clock(&self, name: Name) -> Name {
+        let clock = self.effects.wall_clock;
+        Name { began_at: clock.time_of(name.began_at), changed_at: clock.time_of(name.changed_at), ..name }
     }
 }
 

@@ -101,6 +101,7 @@ impl Node {
         let (now, stream) = (kafka_time(self.replicas.clock.now()), self.replicas.streams.get(TRANSACTIONS.name));
         let is_led = |id| stream.as_ref().and_then(|stream| stream.partition(id)?.leading_replica()).is_some();
         let each = self.coordinators.transactions.look(|coordinator| {
+            let now = coordinator.own_time(now);
             coordinator.under_way().map(|name| gauges_of(name, now)).fold(TransactionGauges::default(), together)
         });
         each.into_iter().filter_map(|(id, it)| is_led(id).then_some(it)).fold(TransactionGauges::default(), together)

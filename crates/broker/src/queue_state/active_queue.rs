@@ -132,7 +132,9 @@ impl ActiveQueue {
         let inner = &mut *self.inner.lock();
         let deadline = inner.dispatcher.deadline().unwrap_or(Millis::MAX);
         self.count_memory(inner);
-        inner.dispatcher.set_wall_time(kafka_time(self.clock.now()));
+        let wall_time = kafka_time(self.clock.now());
+        inner.dispatcher.set_wall_time(wall_time);
+        inner.dispatcher.set_wall_clock_lead(liftbridge_coordinator::WallClock::new(self.now(), wall_time).lead);
         inner.dispatcher.advance_time(self.now());
         let result = change(inner);
         self.count_memory(inner);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use liftbridge_commitlog::{Record, kafka_offset};
@@ -43,7 +44,7 @@ impl<M: Machine> Shard<M> {
             loaded.writing.inspect(|writing| drop(writing.send_replace(Some(Err(unknown)))));
             loaded.next_write.send_replace(Some(Err(failure.clone())));
         }
-        if self.log.is_led() {
+        if self.log.is_led() && !self.is_retired.load(Ordering::Relaxed) {
             let route = self.log.replica().route();
             warn!(stream = %route.stream, partition = %route.partition, %failure, "a table is loaded again from its log");
             sleep(RELOAD_PAUSE).await;
@@ -54,7 +55,9 @@ impl<M: Machine> Shard<M> {
     async fn load(&self, mut machine: M) -> Result<Offset, CoordinatorError> {
         let end = self.until_committed().await?;
         self.read(Offset::ZERO, end, |found| self.take_in(&mut machine, found)).await?;
-        machine.begin(self.now());
+        let wall_clock = self.wall_clock();
+        machine.effects().wall_clock = wall_clock;
+        machine.begin(wall_clock.machine_time);
         let next_write = watch::Sender::default();
         let loaded = Loaded { machine, writing: None, next_write, waiting: BTreeMap::new(), last_ticket: 0 };
         *self.loaded.lock() = Some(loaded);
@@ -82,7 +85,7 @@ impl<M: Machine> Shard<M> {
     async fn serve(&self, mut followed: Offset) -> Result<Infallible, CoordinatorError> {
         loop {
             let changed = pin!(self.log.replica().published_state().changed());
-            if !self.log.lasts() {
+            if !self.log.lasts() || self.is_retired.load(Ordering::Relaxed) {
                 return Err(CoordinatorError::NotLeader);
             }
             if !self.log.is_led() {
@@ -95,7 +98,7 @@ impl<M: Machine> Shard<M> {
             self.gather().await;
             followed = self.follow(followed).await?;
             let (records, deadline) = self.change(|loaded| {
-                loaded.machine.pass_time(self.now());
+                self.pass_time(&mut loaded.machine);
                 loaded.settle();
                 let records = std::mem::take(&mut loaded.machine.effects().records);
                 loaded.writing = (!records.is_empty()).then(|| std::mem::take(&mut loaded.next_write));

@@ -72,6 +72,11 @@ pub(super) struct Step<'a> {
 }
 
 impl Step<'_> {
+    /// The present time for a record.
+    pub(super) fn wall_time(&self) -> Millis {
+        self.now.saturating_add(self.effects.wall_clock.lead)
+    }
+
     pub(super) fn refuse_join(&mut self, ticket: Ticket, error_code: ErrorCode, member_id: &str) {
         let (member_id, protocol_name) = (member_id.to_owned(), Some(String::new()));
         let response = join_group::Response { error_code, member_id, protocol_name, ..Default::default() };
@@ -319,11 +324,11 @@ impl Group {
             subscription: member.metadata(self.protocol.as_deref()).cloned().unwrap_or_default(),
             assignment: member.assignment.clone(),
         };
+        let at = step.wall_time();
         let record = |members| {
             let Self { protocol_type, protocol, leader, generation, .. } = &*self;
             let (protocol_type, protocol, leader) = (protocol_type.clone(), protocol.clone(), leader.clone());
-            let stored =
-                StoredGroup { protocol_type, generation: *generation, protocol, leader, at: step.now, members };
+            let stored = StoredGroup { protocol_type, generation: *generation, protocol, leader, at, members };
             GroupRecord::Group(self.id.clone(), Some(stored)).encode()
         };
         let owners = [&self.owner, &self.assignments_held.owner].into_iter();

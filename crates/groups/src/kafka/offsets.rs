@@ -61,7 +61,7 @@ impl Group {
     pub(super) fn store_offset(&mut self, place: (String, i32), mut kept: Option<KeptOffset>, step: &mut Step<'_>) {
         if kept.is_some() || self.offsets.contains_key(&place) || self.is_pending(&place) {
             if let Some(kept) = &mut kept {
-                kept.committed.at = step.now;
+                kept.committed.at = step.wall_time();
                 kept.outputs = self.outputs_for(&place, &kept.committed).with_copied(&kept.outputs);
             }
             self.set_pending(&place, Vec::new());

@@ -36,7 +36,7 @@ impl Group {
         }
         let before = own.first().map(|it| it.kept.held(&place.0)).unwrap_or_default();
         let Held { owner, .. } = step.room.resize(&before, bytes).ok_or(ErrorCode::INVALID_COMMIT_OFFSET_SIZE)?;
-        let kept = KeptOffset::new(Committed { at: step.now, ..committed }, owner);
+        let kept = KeptOffset::new(Committed { at: step.wall_time(), ..committed }, owner);
         others.push(PendingOffset { transaction, kept });
         self.set_pending(&place, others);
         self.write_offset(place, step);

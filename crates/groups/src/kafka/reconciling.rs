@@ -158,7 +158,8 @@ impl Group {
 
     fn raise_epoch(&mut self, step: &mut Step<'_>) {
         (self.generation, self.used_at) = (self.generation.checked_add(1).unwrap_or(1), step.now);
-        let record = GroupRecord::Epoch(self.id.clone(), Some(StoredEpoch { epoch: self.generation, at: step.now }));
+        let record =
+            GroupRecord::Epoch(self.id.clone(), Some(StoredEpoch { epoch: self.generation, at: step.wall_time() }));
         let owners = [self.owner.as_ref(), self.assignments_held.owner.as_ref()];
         step.effects.records.push(with_owners(record.encode(), owners));
     }

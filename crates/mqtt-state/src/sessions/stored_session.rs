@@ -46,6 +46,10 @@ impl Entry for StoredSession {
         self.opened.owner.as_ref()
     }
 
+    fn stored_time(&mut self) -> Option<&mut Millis> {
+        self.disconnected_at.as_mut()
+    }
+
     fn memory_bytes(&self) -> u64 {
         let will = self.opened.will.as_ref().map_or(0, |will| will.message.memory_bytes());
         (SESSION_BYTES + 3 * self.key().client_id.len() + will + self.state.memory_bytes()) as u64

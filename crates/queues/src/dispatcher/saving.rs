@@ -133,6 +133,9 @@ impl Dispatcher {
             if !self.saves_ticket_of(stream_partition, &pending) {
                 pending.release_lock();
             }
+            if let Phase::Waiting { due: time, .. } | Phase::InFlight { until: time, .. } = &mut pending.phase {
+                *time = time.saturating_add(self.wall_clock_lead);
+            }
             if let Phase::DeadLettering { final_failure, .. } = &mut pending.phase
                 && self.confidential.contains(&stream_partition.stream)
             {

@@ -1,5 +1,6 @@
 //! What operators see and change.
 
+use liftbridge_coordinator::Millis;
 use liftbridge_partition::TransactionError;
 
 use super::Coordinator;
@@ -17,6 +18,12 @@ impl Coordinator {
         self.table.busy()
     }
 
+    /// The time by which the transactions of [`Self::under_way`] have begun and time out, if the wall clock shows
+    /// `wall_time`.
+    pub fn own_time(&self, wall_time: Millis) -> Millis {
+        wall_time.saturating_sub(self.effects.wall_clock.lead)
+    }
+
     /// At most [`LIST_NAMES_MAX`] names.
     pub fn list(&self, ListNames { of_client, grants, name, id, after, older_than, .. }: &ListNames) -> Vec<Name> {
         let is_wanted = |name: &&Name| {
@@ -25,11 +32,12 @@ impl Coordinator {
                     .is_none_or(|age| name.phase.is_under_way() && self.now.saturating_sub(name.began_at) >= age)
         };
         let brief = |name: &Name| Name { participants: Default::default(), ..name.clone() };
-        match (name, id) {
+        let found = match (name, id) {
             (Some(name), _) => Vec::from_iter(self.table.named(name).filter(is_wanted).cloned()),
             (None, Some(id)) => Vec::from_iter(self.table.with_id(*id).filter(is_wanted).map(brief)),
             (None, None) => self.table.after(after).filter(is_wanted).take(LIST_NAMES_MAX).map(brief).collect(),
-        }
+        };
+        found.into_iter().map(|name| self.by_wall_clock(name)).collect()
     }
 
     /// Aborts the open transaction of a name, or deletes the name.

@@ -34,7 +34,7 @@ pub use config::{AuditConfig, Class, Enabled};
 pub use counters::Counter;
 pub use directory::{FileError, files_in};
 pub use event::{Actor, Event};
-pub use log::AuditLog;
+pub use log::{AuditLog, ConfirmedTime};
 pub use merging::CLIENT_RECORDS_MAX;
 pub use ocsf::to_ocsf;
 pub use reader::Reader;

@@ -1,9 +1,9 @@
 //! The handle through which a server records. No call of it waits for a disk, except `synced` and `stop`.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::time::Duration;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, SystemTime};
 
 use liftbridge_auth::{Owner, Resource};
 use parking_lot::{Condvar, Mutex};
@@ -30,6 +30,12 @@ pub(crate) struct Progress {
     pub(crate) has_stopped: bool,
 }
 
+/// The time that the servers of a cluster confirm to each other.
+pub trait ConfirmedTime: std::fmt::Debug + Send + Sync {
+    /// `None` while it is unknown.
+    fn confirmed_time(&self) -> Option<SystemTime>;
+}
+
 /// What the handles and the writer share.
 #[derive(Debug)]
 pub(crate) struct Shared {
@@ -42,6 +48,8 @@ pub(crate) struct Shared {
     pub(crate) progress: watch::Sender<Progress>,
     merging: Mutex<Merging>,
     counters: Counters,
+    /// See [`AuditLog::expire_by`].
+    pub(crate) cluster_time: OnceLock<Box<dyn ConfirmedTime>>,
 }
 
 impl Shared {
@@ -74,6 +82,7 @@ impl AuditLog {
             progress: watch::Sender::default(),
             merging: Mutex::default(),
             counters: Counters::default(),
+            cluster_time: OnceLock::new(),
         }));
         log.set_guarded(false);
         log
@@ -82,6 +91,11 @@ impl AuditLog {
     /// A log that records nothing.
     pub fn off() -> Self {
         Self::start(AuditConfig { enabled: Enabled::Off, ..AuditConfig::new(PathBuf::new()) }, "")
+    }
+
+    /// Lets a file expire only when it is old by this time too, so that one wrong clock removes nothing.
+    pub fn expire_by(&self, time: impl ConfirmedTime + 'static) {
+        self.0.cluster_time.get_or_init(|| Box::new(time));
     }
 
     /// Tells whether the server has access control. With [`Enabled::Auto`], the log records only then.

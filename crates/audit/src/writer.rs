@@ -115,7 +115,9 @@ impl Writer {
 
     /// Removes old files. The record comes first: without it, the missing files would count as tampering.
     pub(crate) fn expire(&mut self, now: SystemTime) -> Result<(), FileError> {
-        let Some((files, first_kept)) = expired(&self.shared.config.directory, self.file.limits, now)? else {
+        let confirmed = self.shared.cluster_time.get().map_or(Some(now), |time| time.confirmed_time());
+        let reached = confirmed.map_or(SystemTime::UNIX_EPOCH, |confirmed| confirmed.min(now));
+        let Some((files, first_kept)) = expired(&self.shared.config.directory, self.file.limits, reached)? else {
             return Ok(());
         };
         let (reason, after) = (format!("files beyond the retention: {}", files.len()), first_kept.to_string());

@@ -75,6 +75,31 @@ fn retention_by_size_and_by_age_is_no_tampering() {
 }
 
 #[test]
+fn a_clock_that_is_ahead_of_the_cluster_removes_no_file() {
+    #[derive(Debug)]
+    struct Cluster(Option<SystemTime>);
+
+    impl crate::ConfirmedTime for Cluster {
+        fn confirmed_time(&self) -> Option<SystemTime> {
+            self.0
+        }
+    }
+
+    let next_month = SystemTime::now() + Duration::from_hours(31 * 24);
+    for (confirmed, is_kept) in [(None, true), (Some(SystemTime::now()), true), (Some(next_month), false)] {
+        let directory = tempdir().unwrap();
+        let log = AuditLog::start(AuditConfig::new(directory.path()), "a");
+        log.expire_by(Cluster(confirmed));
+        let mut writer = Writer::new(log.0);
+        writer.file = rotating_sink(directory.path());
+        (0..3).for_each(|_| write(&mut writer.file, 10));
+        let oldest = paths(directory.path()).remove(0);
+        writer.expire(next_month).unwrap();
+        assert_eq!(oldest.exists(), is_kept);
+    }
+}
+
+#[test]
 fn a_reader_keeps_its_limit_and_finishes_a_deleted_file() {
     let directory = tempdir().unwrap();
     let mut sink = rotating_sink(directory.path());

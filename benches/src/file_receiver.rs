@@ -133,6 +133,10 @@ service! {
     fetch_queue_progress(QueueProgressRequest) -> QueueAnswer;
     change_queue_partition(QueueChangeRequest) -> QueueAnswer;
     ask_links(LinkWords) -> LinkWords;
+    fetch_time(TimeRequest) -> TimeAnswer;
+    fetch_compacted(CompactedRequest) -> CompactedAnswer;
+    fetch_epoch_end(LeaderEpochEndRequest) -> LeaderEpochEndAnswer;
+    discard_copies(DiscardRequest) -> DiscardAnswer;
     ask_mqtt(EncodedMqtt) -> EncodedMqtt;
 }
 

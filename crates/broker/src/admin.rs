@@ -5,6 +5,7 @@ mod awaited_records;
 mod control_moves;
 mod describe;
 mod describe_cluster;
+mod discard_copies;
 mod elect_leader;
 mod explain_partition;
 mod group_lag;

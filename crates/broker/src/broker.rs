@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use liftbridge_metadata_raft::{Partition as AgreedPartition, PartitionName, Stream};
 use liftbridge_pool::ComputePool;
-use liftbridge_types::{BrokerId, PartitionId};
+use liftbridge_types::{BrokerId, PartitionId, Timestamp};
 
 use crate::cluster::CallTimeout;
 use crate::node::Node;
@@ -114,6 +114,11 @@ impl Broker {
     /// This broker's id. The id stored on the volume wins over an id that was configured later.
     pub fn id(&self) -> &BrokerId {
         &self.node.member.id
+    }
+
+    /// The time of most servers of its cluster. `None` while too few of them confirm it.
+    pub fn confirmed_time(&self) -> Option<Timestamp> {
+        self.node.replicas.cluster_clock.agreed_time()
     }
 
     /// The id of its cluster. No other cluster has the same one.

@@ -4,6 +4,7 @@ mod add_partitions;
 mod change_streams;
 mod new_replicas;
 mod resume_all;
+mod setting_rules;
 
 pub(crate) use change_streams::check_minimum;
 

@@ -35,7 +35,7 @@ pub struct BrokerConfig {
     pub advertised_port: u16,
     /// The Git commit that the program was built from, for its reports; `None` = unknown.
     pub revision: Option<&'static str>,
-    /// The settings of streams whose creator did not set them.
+    /// The settings of streams whose creator did not set them. The cluster may agree on others.
     pub stream_defaults: StreamSettings,
     /// Options of the logs that are not stream settings, such as how densely the logs are indexed.
     pub log_options: LogOptions,
@@ -88,6 +88,10 @@ pub struct BrokerConfig {
     pub producers: ProducerLimits,
     /// How cursors are stored.
     pub cursors: CursorsConfig,
+    /// Whether this server has a listener for Kafka's clients.
+    pub has_kafka_listener: bool,
+    /// The longest time for which this server's MQTT listener keeps a session. `None` if it has no such listener.
+    pub mqtt_session_expiry_max: Option<Duration>,
     /// The limits and times of Kafka's groups.
     pub kafka_groups: liftbridge_groups::kafka::GroupRules,
     /// The memory for all states of queues.
@@ -139,6 +143,8 @@ impl BrokerConfig {
             group_timeouts: GroupTimeouts::default(),
             producers: ProducerLimits::default(),
             cursors: CursorsConfig::default(),
+            has_kafka_listener: false,
+            mqtt_session_expiry_max: None,
             kafka_groups: liftbridge_groups::kafka::GroupRules::without_listener(),
             queues_bytes_max: 64 * 1024 * 1024,
             schemas: crate::SchemasConfig::default(),

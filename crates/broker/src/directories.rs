@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! streams/<stream id>-<name>/<partition>/     one partition's log
+//! streams/<stream id>-<name>/<other name>/    the files of a former replica, see `KeptCopy`
 //! streams/deleted-<stream id>-<name>/         a stream that is being removed
 //! ```
 //!
@@ -17,8 +18,8 @@ use std::sync::Arc;
 
 use liftbridge_commitlog::Volume;
 use liftbridge_metadata_raft::{DeletedStream, LogIndex, Stream};
-use liftbridge_partition::place_of;
-use liftbridge_types::{BrokerId, PartitionId, StreamId, StreamName};
+use liftbridge_partition::{KeptCopy, place_of};
+use liftbridge_types::{BrokerId, PartitionId, StreamId, StreamName, Timestamp};
 
 use crate::errors::StartError;
 
@@ -107,22 +108,29 @@ pub(crate) fn orphans(
     Ok(found.filter(|stream| stream.id.get() <= up_to.get() && !agreed.contains(&stream.id)).collect())
 }
 
-/// Removes the files of all partitions of a stream that are not in `kept`. Other servers took them over while this
-/// one was down.
-pub(crate) fn remove_vacated(
+/// Releases the files of all partitions of a stream that are not in `kept`. Other servers took them over while this
+/// one was down. Returns the files of all former replicas of the stream.
+pub(crate) fn release_vacated(
     volume: &dyn Volume,
     id: StreamId,
     name: &StreamName,
     kept: &BTreeSet<PartitionId>,
-) -> io::Result<()> {
-    for directory in volume.list_directories(&format!("{ROOT}/{id}-{name}"))? {
-        let partition = directory.parse().ok().and_then(PartitionId::new);
-        if partition.is_some_and(|partition| !kept.contains(&partition)) {
-            tracing::info!(stream = %name, partition = directory, "this partition moved to other servers: its files here are removed");
-            volume.remove_directory(&format!("{ROOT}/{id}-{name}/{directory}"))?;
+    now: Timestamp,
+) -> io::Result<Vec<KeptCopy>> {
+    let parent = format!("{ROOT}/{id}-{name}");
+    let mut copies = Vec::new();
+    for directory in volume.list_directories(&parent)? {
+        match directory.parse().ok().and_then(PartitionId::new) {
+            Some(partition) if kept.contains(&partition) => {}
+            Some(partition) => {
+                tracing::info!(stream = %name, %partition, "this partition moved to other servers: its files here are \
+                    removed once its leader has all their messages");
+                copies.push(KeptCopy::release(volume, id, &parent, partition, now)?);
+            }
+            None => copies.extend(KeptCopy::named(id, &parent, &directory)),
         }
     }
-    Ok(())
+    Ok(copies)
 }
 
 /// Whether the volume has partitions in a directory that is not named like one of this server's streams.

@@ -13,8 +13,8 @@ mod seek;
 mod start;
 
 pub use administration::{
-    AddPartitionsError, ElectLeaderError, ExplainError, MoveReplicasError, PreferLeaderError, RemoveMemberError,
-    TrimError, TrimStreamError,
+    AddPartitionsError, DiscardCopiesError, ElectLeaderError, ExplainError, MoveReplicasError, PreferLeaderError,
+    RemoveMemberError, TrimError, TrimStreamError,
 };
 pub use archive::ArchiveCallError;
 pub use links::{LinkError, LinkRefusal};

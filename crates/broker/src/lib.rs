@@ -8,6 +8,8 @@
 //! | module | job |
 //! |---|---|
 //! | `rules` | what a server decides as a member of its cluster: leases, proposals, committed changes; no I/O |
+//! | `defaults`, `cluster_clock` | the settings and the time that this server goes by, as its cluster agrees on them |
+//! | `housekeeping_state` | the files of former replicas, and how far links have copied |
 //! | `peers`, `external_subscribers`, `link_service` | the ports to other servers, to NATS, and to links |
 //! | `disk_watch` | the operations on the disk that have not returned, its speed and its space |
 //! | `cluster` | agreement on the metadata, and this server's role in the cluster |
@@ -17,6 +19,7 @@
 //! | `balancing_state` | the settings of balancing, and how long each server has been away |
 //! | `mqtt_connections` | the MQTT connections of this server, for other servers to end |
 //! | `node`, `broker` | the parts of one running broker, and the handle on them |
+//! | `housekeeping` | agrees with the other servers on time, settings, former replicas and tombstones |
 //! | `changes` | creates, alters, pauses, resumes and deletes streams |
 //! | `schemas` | the registry, and the checks of messages; it reads and writes `__schemas` like a client |
 //! | `publish` | from a publish request to the partitions that store it |
@@ -55,9 +58,11 @@ mod balancing_state;
 mod broker;
 mod changes;
 mod cluster;
+mod cluster_clock;
 mod cluster_config;
 mod config;
 mod coordinators;
+mod defaults;
 mod directories;
 mod disk_watch;
 mod errors;
@@ -65,6 +70,8 @@ mod external_subscribers;
 mod follow;
 mod group_state;
 mod histories;
+mod housekeeping;
+mod housekeeping_state;
 mod inbox;
 mod inflows;
 mod kafka;
@@ -118,11 +125,14 @@ pub use cluster_config::{ClusterConfig, Discovery, Found};
 pub use config::{ActivityConfig, BrokerConfig, CursorsConfig, GroupTimeouts, KeySource, ScrubConfig};
 pub use errors::{
     AddPartitionsError, ArchiveCallError, ChangeStreamError, CreateStreamError, DescribeError, DescribeProducersError,
-    ElectLeaderError, ExplainError, LevelNotReached, LinkError, LinkRefusal, MinimumAboveReplicas, MoveReplicasError,
-    OpenProducerError, PreferLeaderError, RemoveMemberError, SeekError, StartError, TrimError, TrimStreamError,
+    DiscardCopiesError, ElectLeaderError, ExplainError, LevelNotReached, LinkError, LinkRefusal, MinimumAboveReplicas,
+    MoveReplicasError, OpenProducerError, PreferLeaderError, RemoveMemberError, SeekError, StartError, TrimError,
+    TrimStreamError,
 };
 pub use external_subscribers::{AckInbox, ExternalSubscribers, InboxAcks, OutboundMessage};
 pub use follow::TransferPace;
+pub use housekeeping::{CopyStart, CopyingLink, TrackCopyError};
+pub use housekeeping_state::CopyProgress;
 pub use inflows::Copier;
 pub use kafka::{AdvertiseError, KafkaNode};
 pub use liftbridge_coordinator::{CoordinatorError, Holdings, SharedTable, SharedTables, TableUse, WARNING_PREFIX};
@@ -184,9 +194,10 @@ pub use reports::{
     TrafficRates,
 };
 pub use requests::{
-    AddPartitions, AlterStream, AppendBatches, BrokerDescription, CreateStream, DeleteStream, ElectLeader, GroupReader,
-    MoveReplicas, PartitionDescription, PauseStream, PreferLeader, PublishToSubject, ReplicaChange, ReplicationFactor,
-    SetStreamReadonly, Shutdown, StreamDescription, SubjectMessage, Subscribe, TrimPartition, TrimPoint, TrimStream,
+    AddPartitions, AlterStream, AppendBatches, BrokerDescription, CreateStream, DeleteStream, DiscardCopies,
+    ElectLeader, GroupReader, MoveReplicas, PartitionDescription, PauseStream, PreferLeader, PublishToSubject,
+    ReplicaChange, ReplicationFactor, SetStreamReadonly, Shutdown, StreamDescription, SubjectMessage, Subscribe,
+    TrimPartition, TrimPoint, TrimStream,
 };
 pub use requests::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};
 pub use schema_state::{OutsideRegistry, RegistrySource, SchemasConfig};

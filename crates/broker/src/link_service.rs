@@ -45,6 +45,9 @@ pub trait LinkService: Send + Sync {
 
     /// Why a client must not give these settings to a stream, if they would make it an unfit copy of its source.
     fn objection_to_settings(&self, stream: &str, wanted: &StreamSettings) -> Option<String>;
+
+    /// Whether a merge brings messages of other clusters into the stream.
+    fn is_merged_into(&self, stream: &str) -> bool;
 }
 
 /// A link that needs an operator, for itself or for one of its streams.

@@ -31,6 +31,8 @@ pub use self::queue_states::CopiedState;
 pub use self::replays::{QueueReplays, ReplaysCopy, ReplaysOutcome, SharedLetters};
 use crate::broker::LinkCalls;
 use crate::errors::{LinkError, LinkRefusal};
+use crate::housekeeping::{CopyStart, CopyingLink, TrackCopyError};
+use crate::housekeeping_state::CopyProgress;
 use crate::inflows::{Copier, set_inflow_text};
 use crate::link_service::LinkService;
 use crate::node::Node;
@@ -78,7 +80,27 @@ impl LinkCalls<'_> {
 
     /// The settings that these overrides give on this server.
     pub fn effective_settings(self, overrides: &SettingOverrides) -> StreamSettings {
-        self.node.replicas.stream_defaults.with_overrides(overrides)
+        self.node.replicas.defaults.applied().streams.with_overrides(overrides)
+    }
+
+    /// The same for a stream that exists, with the rules of the limits that it gets from the defaults.
+    pub fn settings_of(self, stream: &Stream) -> StreamSettings {
+        self.node.replicas.defaults.applied().settings_of(stream.id, &stream.overrides)
+    }
+
+    /// Keeps the tombstones of a partition led here until this link has copied them. The caller reports
+    /// how far the link has come.
+    ///
+    /// # Errors
+    /// See [`TrackCopyError`].
+    #[boxed]
+    pub async fn track_copy(
+        self,
+        partition: (StreamId, PartitionId),
+        link: CopyingLink<'_>,
+        start: CopyStart,
+    ) -> Result<CopyProgress, TrackCopyError> {
+        self.node.track_copy(partition, link, start).await
     }
 
     /// Whether streams can be encrypted here.

@@ -26,6 +26,7 @@ use crate::coordinators::Coordinators;
 use crate::external_subscribers::ExternalSubscribers;
 use crate::group_state::{GroupReaders, MemberSessions};
 use crate::histories::Histories;
+use crate::housekeeping_state::{CompactedArchives, ServedLinks};
 use crate::link_service::LinkService;
 use crate::mqtt_connections::MqttConnections;
 use crate::peers::calls::{AskCommitted, Committed, OldestMessage, OldestTimes, ReadPosition};
@@ -96,6 +97,8 @@ pub(crate) struct Node {
     pub(crate) access: AccessNotifier,
     pub(crate) late_relay: LateRelay,
     pub(crate) histories: Histories,
+    pub(crate) served_links: ServedLinks,
+    pub(crate) compacted_archives: CompactedArchives,
     /// The settings for its reports; unset in tests and in the simulator.
     pub(crate) settings: OnceLock<Box<dyn Fn() -> Vec<ShownSetting> + Send + Sync>>,
     pub(crate) shared_tables: Arc<SharedTables>,

@@ -116,6 +116,17 @@ pub struct PreferLeader {
     pub leader: String,
 }
 
+/// Give up the messages that a server keeps of a partition although its leader lacks them.
+#[derive(Clone, Debug)]
+pub struct DiscardCopies {
+    /// The stream's name.
+    pub stream: String,
+    /// The partition, as the API numbers it.
+    pub partition: i32,
+    /// The id of the server. It may be any text.
+    pub server: String,
+}
+
 /// Move replicas to other servers.
 #[derive(Clone, Debug)]
 pub struct MoveReplicas {

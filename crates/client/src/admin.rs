@@ -143,6 +143,22 @@ impl Client {
         })
     }
 
+    /// Deletes the messages that a server keeps of a partition although its leader lacks them, for example after a
+    /// forced election. They may be the only copy. Returns how many copies of the partition were deleted.
+    ///
+    /// # Errors
+    /// When there is no such partition or server, the server keeps no such messages, or no broker answers.
+    pub async fn discard_copies(&self, stream: &str, partition: PartitionId, server: &str) -> Result<u32, CallError> {
+        let request = wire::DiscardCopiesRequest {
+            stream: stream.to_owned(),
+            partition: partition.to_wire(),
+            server: server.to_owned(),
+        };
+        let call = |mut admin: AdminClient, request| async move { admin.discard_copies(request).await };
+        let (response, _) = self.router().call_any(request, call).await?;
+        Ok(response.count)
+    }
+
     /// Elects a replica as leader of a partition that has none. Committed messages that this replica lacks are lost.
     ///
     /// `leader` is a server that keeps the partition, or `None` for any live one. Returns the new leader, or `None`

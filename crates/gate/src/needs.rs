@@ -3,9 +3,9 @@
 use liftbridge_auth::{Action, Resource};
 use liftbridge_broker::{
     AddPartitions, AlterStream, AppendBatches, BeginImport, CancelMoves, ChangeArchive, ChangeKeys, CreateStream,
-    CursorName, DeleteStream, ElectLeader, Fetch, FetchAssignments, FetchCursor, FinalizeUpgrade, ImportBatches,
-    JoinGroup, LeaveGroup, MoveReplicas, PauseStream, PreferLeader, Publish, PublishToSubject, ReleaseNames,
-    RemoveMember, ReplicaChange, ReplicationFactor, ReportCoordinator, Restore, SetBalancing, SetCursor,
+    CursorName, DeleteStream, DiscardCopies, ElectLeader, Fetch, FetchAssignments, FetchCursor, FinalizeUpgrade,
+    ImportBatches, JoinGroup, LeaveGroup, MoveReplicas, PauseStream, PreferLeader, Publish, PublishToSubject,
+    ReleaseNames, RemoveMember, ReplicaChange, ReplicationFactor, ReportCoordinator, Restore, SetBalancing, SetCursor,
     SetMaintenance, SetStreamReadonly, SubjectMessage, Subscribe, TrimPartition, TrimPoint, TrimStream,
 };
 use liftbridge_types::{
@@ -80,6 +80,7 @@ governed! {
     TrimStream: TrimPartition on |it| &it.name;
     PreferLeader: PreferLeader on |it| &it.stream;
     ElectLeader: ElectLeader on |it| &it.stream;
+    DiscardCopies: ElectLeader on |it| &it.stream;
     PauseStream: PauseStream on |it| &it.name;
     SetStreamReadonly: SetStreamReadonly on |it| &it.name;
     Publish: Publish on |it| &it.stream;
@@ -325,6 +326,7 @@ changes! {
     };
     PreferLeader: |it| format!("partition={} leader={}", it.partition, it.leader);
     ElectLeader: |it| format!("partition={} leader={}", it.partition, it.leader.as_deref().unwrap_or("any"));
+    DiscardCopies: |it| format!("partition={} server={}", it.partition, it.server);
     MoveReplicas: |it| {
         let change = match &it.change {
             ReplicaChange::OfPartition { partition, replicas, .. } => format!("partition={partition} replicas={replicas:?}"),

@@ -1,6 +1,6 @@
 //! The receiver's side of one `Copy` call. One task reads it, joins the parts of large batches, and gives credit.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, TryStreamExt};
 use liftbridge_commitlog::{BATCH_BYTES_MAX, Batch};
-use liftbridge_proto::v1::{CopyPiece, CopyRequest, CopyWant};
+use liftbridge_proto::v1::{CopyPiece, CopyRequest, CopyStored, CopyWant};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
@@ -27,7 +27,7 @@ const COMMAND_BATCH_MAX: usize = 512;
 /// A piece is one read of the source, which has at most one batch beyond its target.
 const PIECE_BYTES_MAX: usize = 2 * BATCH_BYTES_MAX as usize;
 
-/// The channels need no bound: each slot sends two commands, and one more for each piece that the credit has allowed.
+/// The channels need no bound: each slot sends two commands, and two more for each piece that it has got.
 #[derive(Debug)]
 enum SlotCommand {
     /// Asks the source for a partition, whose pieces go to this channel.
@@ -36,6 +36,8 @@ enum SlotCommand {
     Stop(u64),
     /// Gives back the credit for so many bytes.
     Release(u64),
+    /// Tells the source how far a slot is committed here.
+    Stored(CopyStored),
 }
 
 /// The handle of the one call that carries all partitions from one server of the source.
@@ -74,6 +76,8 @@ pub(crate) struct Slot {
     commands: UnboundedSender<SlotCommand>,
     pub(crate) health: Arc<CallHealth>,
     pieces: UnboundedReceiver<ReceivedPiece>,
+    /// The end of the pieces that were taken.
+    taken_end: u64,
 }
 
 /// A whole piece. It gives its credit back when it is released or dropped.
@@ -98,6 +102,7 @@ impl CopyCall {
             began: Instant::now(),
             credit: Credit::default(),
             slots: HashMap::new(),
+            stored: BTreeMap::new(),
             partial: PartialPiece::default(),
         };
         let address = address.to_owned();
@@ -125,14 +130,14 @@ impl CopyCall {
         let number = self.last_slot.fetch_add(1, Ordering::Relaxed) + 1;
         let (sender, pieces) = unbounded_channel();
         let _ = self.commands.send(SlotCommand::Want(CopyWant { slot: number, ..want }, sender));
-        Slot { number, commands: self.commands.clone(), health: Arc::clone(&self.health), pieces }
+        Slot { number, commands: self.commands.clone(), health: Arc::clone(&self.health), pieces, taken_end: 0 }
     }
 }
 
 impl Slot {
     /// Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<ReceivedPiece, CopyStatus> {
-        let received = self.pieces.recv().await;
+        let received = self.pieces.recv().await.inspect(|it| self.on_taken(it));
         received.ok_or_else(|| self.health.failure.get().cloned().unwrap_or_else(|| waiting("the call has ended")))
     }
 
@@ -142,7 +147,16 @@ impl Slot {
     }
 
     pub(crate) fn try_next(&mut self) -> Option<ReceivedPiece> {
-        self.pieces.try_recv().ok()
+        self.pieces.try_recv().ok().inspect(|it| self.on_taken(it))
+    }
+
+    fn on_taken(&mut self, received: &ReceivedPiece) {
+        self.taken_end = self.taken_end.max(received.piece.next);
+    }
+
+    /// All pieces that were taken are committed here. The source may remove their tombstones.
+    pub(crate) fn confirm(&self) {
+        let _ = self.commands.send(SlotCommand::Stored(CopyStored { slot: self.number, end: self.taken_end }));
     }
 }
 
@@ -203,6 +217,8 @@ struct Receiver {
     began: Instant,
     credit: Credit,
     slots: HashMap<u64, UnboundedSender<ReceivedPiece>>,
+    /// The ends that the source hears of with the next tick, by slot.
+    stored: BTreeMap<u64, u64>,
     partial: PartialPiece,
 }
 
@@ -219,6 +235,7 @@ impl Receiver {
         let (requests, sent) = unbounded_channel();
         let _ = requests.send(CopyRequest {
             cluster_id: self.remote.cluster_id.clone(),
+            caller_cluster_id: self.remote.own_cluster_id.clone(),
             compresses: self.remote.compresses_from(address),
             ..CopyRequest::default()
         });
@@ -244,6 +261,8 @@ impl Receiver {
                     needed_at = Instant::now();
                 }
                 _ = ticks.tick() => {
+                    let stored = std::mem::take(&mut self.stored).into_iter();
+                    request.stored = stored.map(|(slot, end)| CopyStored { slot, end }).collect();
                     if self.health.silence() > IDLE_TIMEOUT {
                         return Err(silent());
                     }
@@ -267,6 +286,7 @@ impl Receiver {
             }
             SlotCommand::Stop(slot) => request.stops.extend(self.slots.remove(&slot).map(|_| slot)),
             SlotCommand::Release(bytes) => self.credit.release(bytes),
+            SlotCommand::Stored(CopyStored { slot, end }) => drop(self.stored.insert(slot, end)),
         }
     }
 

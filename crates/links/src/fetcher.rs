@@ -202,6 +202,7 @@ impl Fetcher {
         let Assignment { source, source_partition, mode, .. } = &self.assignment;
         CopyWant {
             stream: source.stream.clone(),
+            target_stream: self.stream.name().to_owned(),
             identity: source.identity,
             partition: *source_partition,
             next: next.get(),
@@ -278,7 +279,7 @@ impl Fetcher {
             if let Ok(stored) = timeout(ROUND_TIMEOUT, &mut storing).await {
                 stored?;
                 // The round is stored. If its slot was given up, the error makes the fetcher open a new one.
-                return slot.ok_or_else(slow);
+                return slot.inspect(Slot::confirm).ok_or_else(slow);
             }
             if slot.take_if(|slot| slot.holds_credit()).is_some() {
                 self.stats.lock().on_stopped(slow(), self.links.local().now());

@@ -45,6 +45,8 @@ const FILES_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct RemoteCluster {
     /// Empty before the first contact.
     pub(crate) cluster_id: String,
+    /// The id of this cluster.
+    pub(crate) own_cluster_id: String,
     address: LinkAddress,
     folder: LinkFolder,
     /// The recent ones, by the address of the source's server.
@@ -96,7 +98,8 @@ impl Links {
     }
 
     pub(crate) fn new_remote(&self, link: &Link) -> RemoteCluster {
-        RemoteCluster::new(link, &self.config, Arc::clone(&self.call_count), self.dialer.clone())
+        let remote = RemoteCluster::new(link, &self.config, Arc::clone(&self.call_count), self.dialer.clone());
+        RemoteCluster { own_cluster_id: self.broker.cluster_id(), ..remote }
     }
 }
 
@@ -114,6 +117,7 @@ impl RemoteCluster {
     fn new(link: &Link, config: &LinksConfig, all_calls: Arc<AtomicUsize>, dialer: Option<Arc<dyn Dialer>>) -> Self {
         Self {
             cluster_id: link.stored.cluster_id.clone(),
+            own_cluster_id: String::new(),
             address: link.stored.address.clone().unwrap_or_default(),
             folder: LinkFolder::new(config.directory.as_ref().map(|directory| directory.join(&link.name))),
             failed_logins: Mutex::default(),

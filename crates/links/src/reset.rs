@@ -192,7 +192,7 @@ impl Links {
             let entry = LinkEntry { version: old.version, value };
             return self.local().commit(LinkCommand::Replace { stream, entry }).await;
         }
-        self.local().commit(Command::DeleteStream(DeleteStream { name: old.agreed.name.clone() })).await?;
+        self.local().commit(Command::DeleteStream(DeleteStream::named(old.agreed.name.clone()))).await?;
         // It is no failure if the controller has created the mirror first.
         if let Err(error) = self.local().commit(LinkCommand::Create { stream, value }).await
             && self.stream(old.name()).is_none()

@@ -146,7 +146,7 @@ impl Links {
             first_stream: Some(self.first_stream_of(stream)),
             subject: stream.agreed.subject.to_string(),
             partitions: u32::try_from(stream.agreed.partitions.len()).unwrap_or(u32::MAX),
-            settings: encode_settings(&settings::exported(&self.local().effective_settings(&stream.agreed.overrides))),
+            settings: encode_settings(&settings::exported(&self.local().settings_of(&stream.agreed))),
             generation: stream.stored.generation,
             source_cluster: stream.stored.mirrored.as_ref().map(|it| it.cluster_id.clone()).unwrap_or_default(),
             conflicts: stream.stored.conflicts.clone(),

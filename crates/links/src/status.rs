@@ -362,6 +362,10 @@ impl LinkService for Links {
         crate::rules::settings::objection(&stream.stored, &present, wanted)
     }
 
+    fn is_merged_into(&self, stream: &str) -> bool {
+        self.stream(stream).is_some_and(|stream| !stream.stored.merged.is_empty())
+    }
+
     fn restored_values(&self, stream: &CataloguedStream) -> BTreeMap<PartitionId, Bytes> {
         self.restored_partitions(stream)
     }

@@ -8,6 +8,7 @@ mod disks;
 mod groups;
 #[cfg(test)]
 mod happenings;
+mod housekeeping;
 mod internal_streams;
 mod legacy_placement;
 mod links;

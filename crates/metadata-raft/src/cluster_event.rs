@@ -7,7 +7,7 @@ use liftbridge_types::{BrokerId, BrokerIncarnation, GroupId, PartitionId, Settin
 
 use crate::log_index::LogIndex;
 use crate::node_id::RaftId;
-use crate::state::{Node, Partition, Stream};
+use crate::state::{AgreedSettings, Node, Partition, Stream};
 
 /// A stream with other settings than before.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +58,7 @@ pub enum ClusterEvent {
     /// Partitions of one stream have another leader, other replicas or other in-sync replicas.
     PartitionsReassigned(ReassignedPartitions),
     /// The replicas of partitions begin at a later offset. The records before it were removed, or are in the archive.
+    /// Or they may remove more tombstones.
     PartitionTrimmed(ReassignedPartitions),
     /// Partitions have other pointers to the archive.
     PartitionsArchived(ReassignedPartitions),
@@ -79,6 +80,8 @@ pub enum ClusterEvent {
     },
     /// Every server understands this feature level, and it may be used from now on.
     FeatureLevelRaised(u32),
+    /// The servers go by other settings.
+    SettingsAgreed(Arc<AgreedSettings>),
     /// A consumer group was created or removed, or its members, coordinator or assignment changed.
     GroupChanged(GroupId),
     /// This server was so far behind that it received a snapshot of the whole state. Anything may have changed, so

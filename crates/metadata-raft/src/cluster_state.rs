@@ -15,8 +15,8 @@ use crate::digest::Digest;
 use crate::log_index::LogIndex;
 use crate::rejection::Rejection;
 use crate::state::{
-    ActivityBacklog, ArchiveState, Balancing, Brokers, Groups, Links, Moves, Nodes, Partition, PlacementState,
-    Producers, Queues, Stream, Streams,
+    ActivityBacklog, AgreedSettings, ArchiveState, Balancing, Brokers, Groups, Links, Moves, Nodes, Partition,
+    PlacementState, Producers, Queues, Stream, Streams,
 };
 
 /// The newest feature level this software supports. A state with a higher one was written by a newer version.
@@ -30,7 +30,7 @@ use crate::state::{
 /// Level 14 adds schemas. Level 15 adds links to other clusters.
 /// Level 16 records lost messages and unclean elections, marks internal streams, and gives queues their owners.
 /// The constant of each later level says what it adds.
-pub const FEATURE_LEVEL: u32 = MQTT_LEVEL;
+pub const FEATURE_LEVEL: u32 = crate::command::HOUSEKEEPING_LEVEL;
 
 /// The feature level from which servers keep MQTT's sessions, and rules can have `{user}` in a subject.
 pub const MQTT_LEVEL: u32 = 22;
@@ -133,6 +133,11 @@ impl ClusterState {
     /// The brokers.
     pub fn brokers(&self) -> &Brokers {
         &self.brokers
+    }
+
+    /// The settings that all servers go by. `None` until each of them has declared its own.
+    pub fn agreed_settings(&self) -> Option<&Arc<AgreedSettings>> {
+        self.brokers.agreed_settings.as_ref()
     }
 
     /// The streams.
@@ -260,6 +265,8 @@ impl ClusterState {
             Command::SetBalancing(command) => Ok(self.set_balancing(index, command)),
             Command::SetDisk(command) => self.set_disk(index, &command),
             Command::ReportLoss(command) => self.report_loss(index, command),
+            Command::DeclareSettings(command) => self.declare_settings(index, command),
+            Command::UpdateTombstones(updates) => Ok(self.update_tombstones(index, updates)),
             Command::MarkInternal(command) => self.mark_internal(&command),
             Command::ElectUnclean(command) => self.elect_unclean(index, &command),
             Command::RemoveBroker(command) => self.remove_broker(index, command),

@@ -7,6 +7,7 @@
 mod archive;
 mod balancing;
 mod command;
+mod housekeeping;
 mod kafka;
 pub(crate) mod links;
 mod membership;

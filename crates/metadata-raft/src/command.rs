@@ -6,6 +6,7 @@
 mod archive;
 mod balancing;
 mod groups;
+mod housekeeping;
 mod kafka;
 mod links;
 mod operations;
@@ -32,6 +33,7 @@ pub use archive::{
 };
 pub use balancing::{BALANCING_LEVEL, MoveSelection, PartitionChange, SetBalancing, SetDisk};
 pub use groups::{GROUP_SIZE_MAX, JoinGroup, LeaveGroup, ReportCoordinator};
+pub use housekeeping::{DeclareSettings, HOUSEKEEPING_LEVEL, TombstonesUpdate};
 pub use kafka::{AddPartitions, AdvertiseKafka, KAFKA_LEVEL};
 pub use links::{ChangeLinked, FAILOVER_LEVEL, LINKS_LEVEL, LinkCommand};
 pub use operations::{FinalizeUpgrade, OPERATIONS_LEVEL, SetMaintenance};
@@ -167,6 +169,10 @@ pub enum Command {
     SetDisk(SetDisk),
     /// Change many partitions. A change that is no longer possible is left out.
     ChangePartitions(Vec<PartitionChange>),
+    /// A broker tells how it is configured.
+    DeclareSettings(DeclareSettings),
+    /// Change which tombstones may be removed. An update that is no longer possible is left out.
+    UpdateTombstones(Vec<TombstonesUpdate>),
 }
 
 impl Command {
@@ -180,6 +186,9 @@ impl Command {
             | Self::SetBalancing(_)
             | Self::SetDisk(_)
             | Self::ChangePartitions(_) => BALANCING_LEVEL,
+            Self::DeclareSettings(_)
+            | Self::UpdateTombstones(_)
+            | Self::DeleteStream(DeleteStream { id: Some(_), .. }) => HOUSEKEEPING_LEVEL,
             Self::ReportLoss(_) | Self::MarkInternal(_) => REPAIRS_LEVEL,
             Self::PutQueue(queue) if queue.assigned_owner.is_some() => QUEUE_OWNERS_LEVEL,
             Self::Link(command) => command.feature_level(),
@@ -392,6 +401,20 @@ pub struct CreateStream {
 pub struct DeleteStream {
     /// Its name.
     pub name: StreamName,
+    /// Its id, so that a newer stream of the same name stays. `None` = whichever stream has the name.
+    pub id: Option<StreamId>,
+}
+
+impl DeleteStream {
+    /// Deletes whichever stream has this name.
+    pub fn named(name: StreamName) -> Self {
+        Self { name, id: None }
+    }
+
+    /// Deletes this very stream, if the cluster's feature level can express that.
+    pub fn exactly(name: StreamName, id: StreamId, feature_level: u32) -> Self {
+        Self { name, id: (feature_level >= HOUSEKEEPING_LEVEL).then_some(id) }
+    }
 }
 
 /// Pauses partitions: closes them until a client uses them again.

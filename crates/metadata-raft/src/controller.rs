@@ -17,6 +17,7 @@ use crate::log_index::LogIndex;
 use crate::node_id::RaftId;
 use crate::planner::VoterSettings;
 use crate::sessions::{Heartbeat, HeartbeatAnswer, Sessions};
+use crate::state::UNCLEAN_ELECTIONS_SETTING;
 use crate::vote_changes::{VoteChange, VoteChanges};
 
 /// How often to look for partitions without a leader.
@@ -122,7 +123,8 @@ impl Controller {
     /// The unclean elections to hold. They are looked for once a second at most, and only if an entry was applied
     /// since the last time.
     fn elections(&mut self, now: Duration, applied: LogIndex, state: &ClusterState) -> Vec<Command> {
-        if !self.options.unclean_elections {
+        let agreed = state.agreed_settings().and_then(|agreed| agreed.rank_of(UNCLEAN_ELECTIONS_SETTING));
+        if !agreed.map_or(self.options.unclean_elections, |rank| rank == 0) {
             return Vec::new();
         }
         if let Some((then, index)) = self.balanced

@@ -145,7 +145,7 @@ impl ReplicaRoles {
         settled.majority_of = settled.majority_of.clamp(arrived_count.max(staying_count.min(1)), staying_count);
         let leader = settled.leader.as_ref().and_then(|leader| brokers.get(leader));
         let minimum = leader.map(|leader| {
-            let configured = overrides.min_isr.or(leader.in_sync_min.map(Into::into));
+            let configured = overrides.min_isr.or(brokers.in_sync_min_under(leader));
             minimum_in_sync(settled.majority_of, configured)
         });
         let can_commit = settled.loss.is_none() && minimum.is_some_and(|minimum| settled.isr.len() >= minimum);

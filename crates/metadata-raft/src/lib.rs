@@ -88,13 +88,14 @@ pub use command::{
     ACCESS_LEVEL, ARCHIVE_ITEMS_MAX, ARCHIVE_LEVEL, AddPartitions, AdvertiseKafka, AlterStream, AnnounceUploader,
     ArchiveCommand, ArchivedPartition, AssignReplicas, AttachArchive, BALANCING_LEVEL, BrokerLife,
     CONSUMER_GROUPS_LEVEL, ChangeInSync, ChangeLinked, ChosenNames, Command, CommitArchive, CreateStream, DELAYS_LEVEL,
-    DeleteStream, DrainBroker, ElectUnclean, FAILOVER_LEVEL, FinalizeUpgrade, GROUP_SIZE_MAX, GiveWay, JoinGroup,
-    KAFKA_LEVEL, LINKS_LEVEL, LOST_PARTITIONS_MAX, LeaveGroup, LinkCommand, MarkInternal, Member, MoveLeader,
-    MoveSelection, OPERATIONS_LEVEL, OWNERS_LEVEL, OpenProducer, PARTITIONS_PER_STREAM_MAX, PRODUCER_NAMES_MAX,
-    PRODUCERS_LEVEL, PartitionChange, PartitionName, PauseStream, PreferLeader, QUEUE_OWNERS_LEVEL, QUEUES_LEVEL,
-    QUEUES_MAX, REPAIRS_LEVEL, RegisterBroker, ReleaseProducerNames, RemoveBroker, ReplicaCount, ReportCoordinator,
-    ReportLoss, ResumeStream, SCHEMAS_LEVEL, SUBJECT_SETTINGS_LEVEL, SetBalancing, SetDisk, SetMaintenance,
-    SetReadonly, SetReplicaCount, TRANSACTIONS_LEVEL, TrimPartition,
+    DeclareSettings, DeleteStream, DrainBroker, ElectUnclean, FAILOVER_LEVEL, FinalizeUpgrade, GROUP_SIZE_MAX, GiveWay,
+    HOUSEKEEPING_LEVEL, JoinGroup, KAFKA_LEVEL, LINKS_LEVEL, LOST_PARTITIONS_MAX, LeaveGroup, LinkCommand,
+    MarkInternal, Member, MoveLeader, MoveSelection, OPERATIONS_LEVEL, OWNERS_LEVEL, OpenProducer,
+    PARTITIONS_PER_STREAM_MAX, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL, PartitionChange, PartitionName, PauseStream,
+    PreferLeader, QUEUE_OWNERS_LEVEL, QUEUES_LEVEL, QUEUES_MAX, REPAIRS_LEVEL, RegisterBroker, ReleaseProducerNames,
+    RemoveBroker, ReplicaCount, ReportCoordinator, ReportLoss, ResumeStream, SCHEMAS_LEVEL, SUBJECT_SETTINGS_LEVEL,
+    SetBalancing, SetDisk, SetMaintenance, SetReadonly, SetReplicaCount, TRANSACTIONS_LEVEL, TombstonesUpdate,
+    TrimPartition,
 };
 pub use encryption_at_rest::{EncryptionAtRest, RewrapMetadataError, metadata_keys_in_use};
 pub use framed_file::FramedReadError;
@@ -115,9 +116,10 @@ pub use raft_storage::OpenMetadataError;
 pub use rejection::Rejection;
 pub use sessions::{Heartbeat, HeartbeatAnswer, SESSION_TIMEOUT_MAX};
 pub use state::{
-    Activity, ActivityBacklog, ActivityEvent, ArchiveLocation, ArchiveState, Balancing, Broker, BrokerChange, Brokers,
-    ChangeTimes, CoordinatorReports, Disk, DiskSpace, DiskSpeed, Group, GroupMember, Groups, LinkEntry, Linked,
-    LinkedPartition, Links, Load, Loss, MOVES_MAX, Move, MoveOrigin, MoveReason, MoveStage, Moves, NamedProducer, Node,
-    Nodes, Partition, PartitionArchive, Producers, Queue, QueueOwner, QueuedStream, Queues, ReassignedPartition,
-    RoundAnswer, Stream, Streams, Uploader,
+    Activity, ActivityBacklog, ActivityEvent, AgreedSettings, AgreedStreams, ArchiveLocation, ArchiveState, Balancing,
+    Broker, BrokerChange, Brokers, ChangeTimes, CoordinatorReports, Disk, DiskSpace, DiskSpeed, Group, GroupMember,
+    Groups, IN_SYNC_MIN_SETTING, KAFKA_LISTENER_SETTING, LinkEntry, Linked, LinkedPartition, Links, Load, Loss,
+    MOVES_MAX, Move, MoveOrigin, MoveReason, MoveStage, Moves, NamedProducer, Node, Nodes, Partition, PartitionArchive,
+    Producers, Queue, QueueOwner, QueuedStream, Queues, RankedSettings, ReassignedPartition, RoundAnswer, Stream,
+    Streams, TimedEnd, Tombstones, UNCLEAN_ELECTIONS_SETTING, Uploader, in_sync_min_of_rank, rank_of_in_sync_min,
 };

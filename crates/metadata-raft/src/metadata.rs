@@ -33,6 +33,7 @@ use crate::raft_status::RaftProgress;
 use crate::raft_storage::{OpenMetadataError, OpenedStorage, RaftStorage};
 use crate::scrub::{DamagedFiles, StoredFiles};
 use crate::sessions::{Heartbeat, HeartbeatAnswer};
+use crate::state::AgreedStreams;
 use crate::state::Stream;
 use crate::stored_level::StoredLevel;
 pub use options::MetadataOptions;
@@ -181,6 +182,17 @@ impl Metadata {
     /// All streams at this moment, and the last entry that this state contains.
     pub fn streams(&self) -> (LogIndex, Vec<Arc<Stream>>) {
         self.shared.state.look(|state| state.streams().iter().cloned().collect())
+    }
+
+    /// Like [`Self::streams`], with the settings that were agreed on at the same index.
+    pub fn streams_and_settings(&self) -> AgreedStreams {
+        let (index, mut agreed) = self.shared.state.look(|state| AgreedStreams {
+            index: LogIndex::default(),
+            streams: state.streams().iter().cloned().collect(),
+            settings: state.agreed_settings().cloned(),
+        });
+        agreed.index = index;
+        agreed
     }
 
     /// Proposes a command. Never blocks. Commands proposed at the same time are stored together.

@@ -199,6 +199,7 @@ mod tests {
                 raft_id: None,
                 drained: false,
                 kafka_addresses: Vec::new(),
+                settings: None,
                 is_in_maintenance: false,
                 is_stopping: false,
                 disk: Default::default(),

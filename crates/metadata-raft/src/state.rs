@@ -14,7 +14,9 @@ mod partitions;
 mod producers;
 mod queues;
 mod replica_index;
+mod settings;
 mod streams;
+mod tombstones;
 
 pub(crate) use activity::REASSIGNED_NAMED_MAX;
 pub use activity::{Activity, ActivityBacklog, ActivityEvent, BrokerChange, ReassignedPartition};
@@ -31,5 +33,10 @@ pub use nodes::{Node, Nodes};
 pub use partitions::{ChangeTimes, Loss, Partition};
 pub use producers::{NamedProducer, Producers};
 pub use queues::{Queue, QueueOwner, QueuedStream, Queues};
+pub use settings::{
+    AgreedSettings, IN_SYNC_MIN_SETTING, KAFKA_LISTENER_SETTING, RankedSettings, UNCLEAN_ELECTIONS_SETTING,
+    in_sync_min_of_rank, rank_of_in_sync_min,
+};
 pub(crate) use streams::is_created_by_servers;
-pub use streams::{Stream, Streams};
+pub use streams::{AgreedStreams, Stream, Streams};
+pub use tombstones::{TimedEnd, Tombstones};

@@ -18,6 +18,7 @@ pub(crate) fn broker(id: &str, rack: Option<&str>, hosted: u32, led: u32) -> (Br
         raft_id: None,
         drained: false,
         kafka_addresses: Vec::new(),
+        settings: None,
         is_in_maintenance: false,
         is_stopping: false,
         disk: Disk::default(),

@@ -16,12 +16,14 @@ use crate::apply::MembershipChange;
 use crate::cluster_state::FEATURE_LEVEL;
 use crate::command::{
     AddPartitions, AdvertiseKafka, AlterStream, AssignReplicas, BrokerLife, ChangeInSync, ChosenNames, Command,
-    CreateStream, DeleteStream, DrainBroker, ElectUnclean, GiveWay, JoinGroup, LeaveGroup, Member, MoveLeader,
-    OpenProducer, PartitionName, PauseStream, PreferLeader, RegisterBroker, ReleaseProducerNames, RemoveBroker,
-    ReplicaCount, ReportCoordinator, ReportLoss, ResumeStream, SetReadonly, SetReplicaCount, TrimPartition,
+    CreateStream, DeclareSettings, DeleteStream, DrainBroker, ElectUnclean, GiveWay, JoinGroup, LeaveGroup, Member,
+    MoveLeader, OpenProducer, PartitionName, PauseStream, PreferLeader, RegisterBroker, ReleaseProducerNames,
+    RemoveBroker, ReplicaCount, ReportCoordinator, ReportLoss, ResumeStream, SetReadonly, SetReplicaCount,
+    TombstonesUpdate, TrimPartition,
 };
 use crate::log_index::LogIndex;
 use crate::node_id::{DirectoryId, RaftId};
+use crate::state::{TimedEnd, Tombstones};
 
 pub(crate) fn broker(id: &str) -> BrokerId {
     BrokerId::new(id).unwrap()
@@ -131,7 +133,7 @@ pub(crate) fn advertise(broker: BrokerLife, host: &str, port: u16) -> Command {
 }
 
 pub(crate) fn delete(stream: &str) -> Command {
-    Command::DeleteStream(DeleteStream { name: name(stream) })
+    Command::DeleteStream(DeleteStream::named(name(stream)))
 }
 
 pub(crate) fn trim(stream: &str, id: u64, number: u32, start: u64) -> Command {
@@ -202,7 +204,7 @@ pub(crate) fn any_command() -> impl Strategy<Value = Command> {
     prop_oneof![
         2 => register,
         4 => create,
-        1 => stream().prop_map(|name| Command::DeleteStream(DeleteStream { name })),
+        1 => stream().prop_map(|name| Command::DeleteStream(DeleteStream::named(name))),
         3 => pause,
         3 => (stream(), numbers(), time())
             .prop_map(|(name, partitions, at)| Command::ResumeStream(ResumeStream { name, partitions, at })),
@@ -214,6 +216,7 @@ pub(crate) fn any_command() -> impl Strategy<Value = Command> {
         ),
         8 => any_cluster_command(),
         6 => any_group_command(),
+        2 => any_housekeeping_command(),
         2 => ("(allow|deny) ada read stream:[ab]", any::<bool>()).prop_map(|(rule, adds)| {
             let (rules, if_version) = (vec![rule.parse().unwrap()], None);
             let change = match adds {
@@ -236,6 +239,28 @@ pub(crate) fn any_command() -> impl Strategy<Value = Command> {
         1 => ("[xyz]", 0..6u64).prop_map(|(id, incarnation)| advertise(life(&id, incarnation), "kafka.example", 9092)),
         2 => (0..4u8).prop_map(|dice| Command::RecordActivity(dice > 0)),
         1 => (0..40u64).prop_map(|index| Command::PassActivity(LogIndex::new(index))),
+    ]
+}
+
+fn any_housekeeping_command() -> impl Strategy<Value = Command> {
+    let settings = proptest::collection::btree_map("[ab]", 0..3u64, 0..3);
+    let timed =
+        || (any::<u64>(), any::<i64>()).prop_map(|(end, nanos)| TimedEnd { end: Offset::new(end), at: at(nanos) });
+    let copies = proptest::collection::btree_map("[cd]", timed(), 0..3);
+    let tombstones = (any::<u64>(), proptest::option::of(timed()), copies).prop_map(|(end, waiting, copies)| {
+        Tombstones { removable_end: Offset::new(end), waiting, copies, ..Tombstones::default() }
+    });
+    prop_oneof![
+        ("[xyz]", 0..6u64, settings).prop_map(|(id, incarnation, settings)| {
+            Command::DeclareSettings(DeclareSettings { broker: life(&id, incarnation), settings })
+        }),
+        ("[ab]", 0..6u64, tombstones).prop_map(|(stream, id, tombstones)| {
+            let partition = partition_name(&stream, id, 0);
+            Command::UpdateTombstones(vec![TombstonesUpdate { partition, epoch: PartitionEpoch::new(id), tombstones }])
+        }),
+        ("[ab]", 0..6u64).prop_map(|(stream, id)| {
+            Command::DeleteStream(DeleteStream { name: name(&stream), id: Some(StreamId::new(id)) })
+        }),
     ]
 }
 

@@ -36,6 +36,7 @@ impl Context {
 
     /// The expiry interval that a session gets.
     pub(crate) fn granted_expiry(&self, wanted_seconds: u32) -> u32 {
-        wanted_seconds.min(self.config.session_expiry_max.as_secs().try_into().unwrap_or(u32::MAX))
+        let longest = self.broker.mqtt().session_expiry_max().unwrap_or(self.config.session_expiry_max);
+        wanted_seconds.min(longest.as_secs().try_into().unwrap_or(u32::MAX))
     }
 }

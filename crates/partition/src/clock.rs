@@ -12,6 +12,11 @@ pub trait Clock: Send + Sync + fmt::Debug {
 
     /// Time since this clock was created, for deadlines. It never goes back.
     fn elapsed(&self) -> Duration;
+
+    /// Whether [`Self::now`] is good enough to delete data for its age.
+    fn is_confirmed(&self) -> bool {
+        true
+    }
 }
 
 /// The operating system's clocks.

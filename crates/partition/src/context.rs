@@ -8,7 +8,7 @@ use liftbridge_types::{BrokerId, StreamId};
 use metrics::Histogram;
 use parking_lot::Mutex;
 
-use crate::files::{LogKey, place_of};
+use crate::files::{KeptCopy, LogKey, place_of};
 use crate::links::PartitionMessage;
 use crate::replica::{MetadataChange, MetadataRequest};
 use crate::requests::PartitionRoute;
@@ -85,6 +85,16 @@ impl PartitionContext {
     /// Removes the partition's directory, and its messages from the journal.
     pub(crate) fn remove_files(&self) -> std::io::Result<()> {
         self.server.volume.remove_directory(&self.directory)?;
+        self.server.settler.on_log_removed(&self.directory);
+        Ok(())
+    }
+
+    /// Takes the partition's directory out of use, and hands it to the broker.
+    pub(crate) fn release_files(&self) -> std::io::Result<()> {
+        let parent = self.directory.rsplit_once('/').map_or("", |(parent, _)| parent);
+        let copy =
+            KeptCopy::release(&*self.server.volume, self.stream_id, parent, self.route.partition, self.server.now())?;
+        self.server.released_copies.lock().push(copy);
         self.server.settler.on_log_removed(&self.directory);
         Ok(())
     }

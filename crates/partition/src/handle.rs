@@ -172,6 +172,21 @@ impl Partition {
         self.command(Command::ShedArchived(end))
     }
 
+    /// Deletes the log if it is offline because it has committed messages that the leader lacks. The replica then
+    /// copies the leader's log. Returns whether it had such a log.
+    pub async fn discard_diverged_log(self: &Arc<Self>) -> bool {
+        let (reply, answer) = oneshot::channel();
+        drop(self.command(Command::DiscardDiverged(reply)));
+        answer.await.unwrap_or(false)
+    }
+
+    /// Readers of this replica get no value that a record before this offset has replaced. Zero if the log is not open.
+    pub fn compacted_end(&self) -> Offset {
+        let state = self.published_state();
+        let (_, view) = state.view();
+        view.map_or(Offset::ZERO, |view| crate::read::tombstones_from(state, &view))
+    }
+
     /// A view of the log, even if the partition is paused. `None` if the log cannot be opened.
     pub async fn view_for_upload(self: &Arc<Self>) -> Option<LogView> {
         if let (_, Some(view)) = self.published_state().view() {

@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 
 use crate::clock::Clock;
 use crate::errors::SubscribeError;
-use crate::files::{FREE_INODES_MIN, KnownLogs, ServerShortage, clean_stop};
+use crate::files::{FREE_INODES_MIN, KeptCopy, KnownLogs, ServerShortage, clean_stop};
 use crate::host_config::HostConfig;
 use crate::housekeeping::{CompactionPass, ScrubPass};
 use crate::metrics::{Metrics, as_gauge};
@@ -153,9 +153,31 @@ impl PartitionHost {
         self.server.settler.journal().use_ring(self.server.sync_rules.ring_bytes_max.min(of_disk));
     }
 
+    /// Lets logs punch holes into their files. Call this only when no older release can open this data directory any
+    /// more: it would never compact such a file.
+    pub fn allow_holes(&self) {
+        self.server.punches_holes.store(true, Ordering::Relaxed);
+    }
+
+    /// The files that replicas have released since the last call.
+    pub fn take_released_copies(&self) -> Vec<KeptCopy> {
+        std::mem::take(&mut self.server.released_copies.lock())
+    }
+
+    /// Erases deleted messages from the journal if it is time. Call it regularly, because a quiet journal has no
+    /// other occasion.
+    pub fn erase_journal_if_due(&self) {
+        self.server.settler.run_if_due();
+    }
+
     /// The most bytes a second that a search for damage reads.
     pub fn scrub_rate(&self) -> u64 {
         self.scrub_rate
+    }
+
+    /// Makes all partitions forget a silent producer after this time.
+    pub fn set_producers_expiry(&self, time: std::time::Duration) {
+        *self.server.producers.expire_after.write() = time;
     }
 
     /// Makes all partitions go by this state of the metadata.

@@ -93,7 +93,9 @@ pub use errors::{
     AckRefusal, Classified, DamagedTier, ErrorClass, ErrorKind, GoOn, MetadataUnavailable, NoMajority, PublishError,
     SubscribeError, SubscriptionEnd, TransactionError,
 };
-pub use files::{DoubtedLogs, KnownLogs, Line, LogKey, Missing, ServerShortage, clean_stop, one_line_file, place_of};
+pub use files::{
+    DoubtedLogs, KeptCopy, KnownLogs, Line, LogKey, Missing, ServerShortage, clean_stop, one_line_file, place_of,
+};
 pub use handle::{Completion, Handover};
 pub use host::{PartitionHost, SharedFiles, SubscriptionPermit};
 pub use host_config::{HostConfig, SyncRules};

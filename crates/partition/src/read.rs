@@ -22,3 +22,4 @@ pub(crate) use read_budget::ReadBudget;
 pub use reader::ReadFailure;
 pub use subscription::Subscription;
 pub(crate) use tail_budget::{TailBudget, TailShare};
+pub(crate) use visibility::tombstones_from;

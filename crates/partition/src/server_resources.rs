@@ -2,6 +2,7 @@
 //! servers. `host` has the threads and the timer, and knows the partitions.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use liftbridge_auth::Owner;
@@ -14,7 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::archive_reads::ArchiveReads;
 use crate::clock::Clock;
-use crate::files::{FileShortages, KnownLogs, UnsyncedStreams};
+use crate::files::{FileShortages, KeptCopy, KnownLogs, UnsyncedStreams};
 use crate::host_config::{HostConfig, SyncRules};
 use crate::housekeeping::{ClockWarning, CompactionBudget};
 use crate::links::PartitionLinks;
@@ -107,6 +108,10 @@ pub(crate) struct ServerResources {
     pub(crate) file_shortages: FileShortages,
     pub(crate) lease: Lease,
     pub(crate) impairments: RwLock<Impairments>,
+    /// The files that replicas have released, until the broker takes them.
+    pub(crate) released_copies: Mutex<Vec<KeptCopy>>,
+    /// Whether log files may have holes.
+    pub(crate) punches_holes: AtomicBool,
 }
 
 impl ServerResources {
@@ -139,6 +144,8 @@ impl ServerResources {
             tails: TailBudget::new(config.tail_bytes_max),
             producers: ProducerMemory::new(config.producers),
             agreed_producers: RwLock::default(),
+            released_copies: Mutex::default(),
+            punches_holes: AtomicBool::new(false),
             move_throttle: Mutex::default(),
             metrics: Metrics::new(config.stream_metrics),
             links: Arc::clone(&config.links),

@@ -1,5 +1,6 @@
 //! The wire form of each call between servers.
 
+mod housekeeping;
 mod queues;
 mod transactions;
 
@@ -48,6 +49,10 @@ macro_rules! rpcs {
             Settle settle_in_queue: liftbridge_queues::SettleTickets;
             QueueProgress fetch_queue_progress: liftbridge_queues::AskProgress;
             ChangeQueuePartition change_queue_partition: liftbridge_queues::ChangePartition;
+            Time fetch_time: liftbridge_broker::calls::AskTime;
+            Compacted fetch_compacted: liftbridge_broker::calls::AskCompacted;
+            EpochEnd fetch_epoch_end: liftbridge_broker::calls::AskEpochEnd;
+            Discard discard_copies: liftbridge_broker::calls::AskToDiscard;
             Links ask_links: liftbridge_broker::calls::AskLinks;
             Mqtt ask_mqtt: liftbridge_mqtt_state::MqttCall;
         }

@@ -48,6 +48,8 @@ pub struct Assignment {
     /// The end of a reported loss that no complete replica has repaired, or zero. A leader whose log ends sooner skips
     /// the offsets in between.
     pub given_up_end: Offset,
+    /// Replicas may remove the tombstones before this offset. Only the driver uses it.
+    pub tombstones_end: Offset,
 }
 
 /// What a broker has to do for a partition.
@@ -81,6 +83,7 @@ impl Assignment {
             unclean_epoch: None,
             lost_end: Offset::ZERO,
             given_up_end: Offset::ZERO,
+            tombstones_end: Offset::ZERO,
         }
     }
 
@@ -158,6 +161,7 @@ mod tests {
             unclean_epoch: None,
             lost_end: Offset::ZERO,
             given_up_end: Offset::ZERO,
+            tombstones_end: Offset::ZERO,
         }
     }
 

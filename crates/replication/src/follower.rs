@@ -98,6 +98,9 @@ pub enum FollowerEffect {
     /// The leader's log lacks records that are committed here, so one of the two logs is wrong. Stop this replica
     /// and log an error. Cutting the log could destroy the last copy of the records.
     Fail(FollowerFault),
+    /// The leader's log may lack records of this one, because an unclean election came after them. They may have been
+    /// committed. Keep the files, and go on with an empty log and a new follower.
+    BeginAnew,
 }
 
 /// Why a follower had to stop.
@@ -283,7 +286,8 @@ impl Follower {
             return;
         }
         let cut = self.history.cut(answer);
-        if self.is_given_up_from(cut) {
+        let is_given_up = self.is_given_up_from(cut);
+        if is_given_up {
             self.high_watermark = self.high_watermark.min(cut);
             self.leader_high_watermark = self.leader_high_watermark.min(cut);
         }
@@ -294,6 +298,10 @@ impl Follower {
         }
         if cut < self.high_watermark || cut >= self.log_end() {
             return self.fail(cut, effects);
+        }
+        // The high watermark here lags. Only a clean election proves that the records above it were never committed.
+        if self.ends_before_unclean_election() && !is_given_up {
+            return self.begin_anew(effects);
         }
         effects.push(FollowerEffect::Truncate { end: cut });
         self.history.truncate(cut);
@@ -310,6 +318,10 @@ impl Follower {
         is_unreadable && self.unclean_epoch > self.history.tail().epoch
     }
 
+    fn ends_before_unclean_election(&self) -> bool {
+        self.history.tail().epoch.is_some_and(|epoch| self.unclean_epoch > Some(epoch))
+    }
+
     /// Empties the log and continues at the start of the leader's log.
     fn on_reset(&mut self, asked: LogTail, start: Offset, effects: &mut Vec<FollowerEffect>) {
         if asked != self.history.tail() {
@@ -318,6 +330,11 @@ impl Follower {
         // The leader's retention removes only committed records, so it is safe to drop them here too.
         if start < self.high_watermark && start < self.log_end() {
             return self.fail(start, effects);
+        }
+        // After an unclean election, the leader may have had other records at these offsets. A log that ends just where
+        // the leader's begins may be in sync, and then the cluster counts on it.
+        if self.ends_before_unclean_election() && start != self.log_end() {
+            return self.begin_anew(effects);
         }
         effects.push(FollowerEffect::Reset { start });
         self.history.reset(start);
@@ -437,6 +454,11 @@ impl Follower {
     fn send(&self, body: Body, effects: &mut Vec<FollowerEffect>) {
         let message = Message::new(self.leader_epoch, body);
         effects.push(FollowerEffect::Send { to: self.leader.clone(), message });
+    }
+
+    fn begin_anew(&mut self, effects: &mut Vec<FollowerEffect>) {
+        self.failed = true;
+        effects.push(FollowerEffect::BeginAnew);
     }
 
     fn fail(&mut self, cut: Offset, effects: &mut Vec<FollowerEffect>) {

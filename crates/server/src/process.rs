@@ -373,6 +373,8 @@ fn broker_config(config: &Config, server: &Server, peers: Option<&PeerListener>)
         snapshot_threshold: config.snapshot_threshold,
         snapshot_retain: config.snapshot_retain,
         cursors: config.cursors,
+        has_kafka_listener: config.kafka.is_some(),
+        mqtt_session_expiry_max: config.mqtt.as_ref().map(|mqtt| mqtt.config.session_expiry_max),
         kafka_groups: config
             .kafka
             .as_ref()

@@ -34,6 +34,8 @@ pub trait LeaderLog: Send + Sync {
     fn segments(&self) -> Vec<SegmentSummary>;
     /// Reads some batches from the start of `offsets` on.
     fn read(&self, offsets: Range<Offset>) -> BoxFuture<'_, LogRead>;
+    /// Its files were uploaded in place of all that the archive had of their offsets. This pointer is not committed yet.
+    fn on_replaced(&self, _pointer: &ArchivePointer) {}
 }
 
 /// The result of [`LeaderLog::read`].
@@ -75,6 +77,8 @@ pub struct Job<'a> {
     pub retention: RetentionLimits,
     /// Whether the log is compacted.
     pub is_compacted: bool,
+    /// Whether the archive has to lose the values that compaction has removed here, even if nothing is new.
+    pub needs_compacting: bool,
     /// Whether new blocks are encrypted.
     pub is_encrypted: bool,
     /// Whether the archived data keys are to be wrapped with the current master key.
@@ -236,12 +240,12 @@ impl Round<'_> {
         let (archives, committed) = (self.uploads.archives.clone(), log.committed());
         let goal = job.goal.min(committed.end);
         let damaged_from = archives.first_offset_in(&before, committed.start, job.damaged).await?;
-        if goal <= before.end && damaged_from.is_none() {
+        if goal <= before.end && damaged_from.is_none() && !job.needs_compacting {
             return Ok((before, false));
         }
         self.check_open().await?;
         let is_bloated = before.bytes / 2 > Size::after(&log.segments(), Offset::ZERO).bytes + 1024 * 1024;
-        if damaged_from.is_none() && !(job.is_compacted && is_bloated) {
+        if damaged_from.is_none() && !(job.is_compacted && (is_bloated || job.needs_compacting)) {
             let mut extension = Extension::new(&archives, before.clone(), job.is_encrypted).rewriting(rewrites);
             let bytes_max = if job.is_compacted { u64::MAX } else { COMMIT_BYTES };
             let copied = self.copy(job, log, &mut extension, goal, bytes_max).await?;
@@ -265,6 +269,9 @@ impl Round<'_> {
                 _ if extension.end() < before.end => break,
                 Copied::Dense | Copied::Sparse => {
                     let next = extension.finish(&mut self.uploads.packer, job.rewraps).await?;
+                    if job.is_compacted {
+                        log.on_replaced(&next);
+                    }
                     return Ok((ArchivePointer { is_compacted: job.is_compacted, ..next }, false));
                 }
             }

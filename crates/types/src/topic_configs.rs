@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
 
+/// Kafka's default.
+const DELETE_RETENTION_DEFAULT: Duration = Duration::from_hours(24);
+
 /// Topic configs by name. Their values are checked already. In a change, an empty value removes its config.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicConfigs(BTreeMap<String, String>);
@@ -24,6 +27,18 @@ impl TopicConfigs {
 
     /// The most archived bytes of a partition on a local disk. A negative number = no limit.
     pub const LOCAL_RETENTION_BYTES: &str = "local.retention.bytes";
+    /// How long compaction keeps a tombstone after it has removed the values of its key.
+    pub const DELETE_RETENTION: &str = "delete.retention.ms";
+    /// `true` if [`Self::DELETE_RETENTION`] has an effect. Release 0.1.3 stored that config and ignored it.
+    pub const REMOVES_TOMBSTONES: &str = "liftbridge.removes.tombstones";
+    /// What the limit on bytes means: [`Self::AT_MOST`] or [`Self::AT_LEAST`]. Limits of release 0.1.3 have no rule.
+    pub const BYTES_RULE: &str = "liftbridge.retention.bytes.rule";
+    /// The same for the limit on messages.
+    pub const MESSAGES_RULE: &str = "liftbridge.retention.messages.rule";
+    /// The rule of a limit that a partition stays within.
+    pub const AT_MOST: &str = "at-most";
+    /// The rule of a limit that a partition keeps at least, as in Kafka.
+    pub const AT_LEAST: &str = "at-least";
 
     /// The value of a config, if it is set and has this type.
     pub fn get<T: FromStr>(&self, name: &str) -> Option<T> {
@@ -58,6 +73,12 @@ impl TopicConfigs {
     /// Whether only the servers write to the stream, because it is mounted, linked, or being restored or imported.
     pub fn has_inflow(&self) -> bool {
         self.0.get(Self::INFLOW).is_some_and(|inflow| !inflow.is_empty())
+    }
+
+    /// How long tombstones stay after the values of their keys are gone. `None` = for ever.
+    pub fn delete_retention(&self) -> Option<Duration> {
+        let is_on = self.get(Self::REMOVES_TOMBSTONES).unwrap_or(false);
+        is_on.then(|| self.duration(Self::DELETE_RETENTION).unwrap_or(DELETE_RETENTION_DEFAULT))
     }
 
     pub(crate) fn duration(&self, name: &str) -> Option<Duration> {

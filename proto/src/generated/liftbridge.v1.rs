@@ -84,6 +84,22 @@ pub struct PreferLeaderRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PreferLeaderResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DiscardCopiesRequest {
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The id of the server that keeps the messages.
+    #[prost(string, tag = "3")]
+    pub server: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DiscardCopiesResponse {
+    /// How many copies of the partition were deleted.
+    #[prost(uint32, tag = "1")]
+    pub count: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MoveReplicasRequest {
     /// Dry run: list the moves and change nothing.
     #[prost(bool, tag = "1")]
@@ -1223,6 +1239,33 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("liftbridge.v1.Admin", "ElectLeader"));
             crate::untyped::call(&mut self.inner, req, path, codec).await
         }
+        /// Deletes the messages that a server keeps of a partition although its leader lacks them, for example after a forced
+        /// election. Any server answers. NOT_FOUND: there is no such partition or server. FAILED_PRECONDITION: that server
+        /// keeps no such messages.
+        pub async fn discard_copies(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DiscardCopiesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DiscardCopiesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::untyped::UntypedCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Admin/DiscardCopies",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Admin", "DiscardCopies"));
+            crate::untyped::call(&mut self.inner, req, path, codec).await
+        }
         /// Applies the requested change to the master keys of the called server, then lists the keys and their use. Each
         /// server knows only its own keys. FAILED_PRECONDITION: the keys cannot be reloaded; the text says why.
         pub async fn master_keys(
@@ -1400,6 +1443,16 @@ pub mod admin_server {
             request: tonic::Request<super::ElectLeaderRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ElectLeaderResponse>,
+            tonic::Status,
+        >;
+        /// Deletes the messages that a server keeps of a partition although its leader lacks them, for example after a forced
+        /// election. Any server answers. NOT_FOUND: there is no such partition or server. FAILED_PRECONDITION: that server
+        /// keeps no such messages.
+        async fn discard_copies(
+            &self,
+            request: tonic::Request<super::DiscardCopiesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DiscardCopiesResponse>,
             tonic::Status,
         >;
         /// Applies the requested change to the master keys of the called server, then lists the keys and their use. Each
@@ -2142,6 +2195,51 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ElectLeaderSvc(inner);
+                        let codec = crate::untyped::UntypedCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Admin/DiscardCopies" => {
+                    #[allow(non_camel_case_types)]
+                    struct DiscardCopiesSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::DiscardCopiesRequest>
+                    for DiscardCopiesSvc<T> {
+                        type Response = super::DiscardCopiesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DiscardCopiesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::discard_copies(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DiscardCopiesSvc(inner);
                         let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -4657,7 +4755,7 @@ pub struct MetadataCommand {
     pub version: u32,
     #[prost(
         oneof = "metadata_command::Command",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56"
     )]
     pub command: ::core::option::Option<metadata_command::Command>,
 }
@@ -4785,6 +4883,11 @@ pub mod metadata_command {
         SetDisk(super::SetDiskCommand),
         #[prost(message, tag = "54")]
         ChangePartitions(super::ChangePartitionsCommand),
+        /// From feature level 23 on.
+        #[prost(message, tag = "55")]
+        DeclareSettings(super::DeclareSettingsCommand),
+        #[prost(message, tag = "56")]
+        UpdateTombstones(super::UpdateTombstonesCommand),
     }
 }
 /// Raises the feature level although some servers hold it.
@@ -5016,6 +5119,83 @@ pub struct MarkInternalCommand {
     #[prost(uint64, tag = "2")]
     pub stream_id: u64,
 }
+/// A broker tells how it is configured.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeclareSettingsCommand {
+    #[prost(string, tag = "1")]
+    pub broker: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub incarnation: u64,
+    #[prost(message, optional, tag = "3")]
+    pub settings: ::core::option::Option<RankedSettings>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RankedSettings {
+    /// Ascending by name.
+    #[prost(message, repeated, tag = "1")]
+    pub settings: ::prost::alloc::vec::Vec<RankedSetting>,
+}
+/// The value of a setting as a number. A higher one keeps more data, or keeps it more safely.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RankedSetting {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub rank: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AgreedSettingsState {
+    #[prost(message, optional, tag = "1")]
+    pub settings: ::core::option::Option<RankedSettings>,
+    /// The index of the first agreement.
+    #[prost(uint64, tag = "2")]
+    pub first_index: u64,
+    /// The settings that have changed since.
+    #[prost(string, repeated, tag = "3")]
+    pub changed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UpdateTombstonesCommand {
+    #[prost(message, repeated, tag = "1")]
+    pub updates: ::prost::alloc::vec::Vec<TombstonesUpdate>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TombstonesUpdate {
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<PartitionName>,
+    #[prost(uint64, tag = "2")]
+    pub epoch: u64,
+    /// With the version that it replaces.
+    #[prost(message, optional, tag = "3")]
+    pub tombstones: ::core::option::Option<TombstonesState>,
+}
+/// Which tombstones of a partition may be removed, and what the others wait for.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TombstonesState {
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    #[prost(uint64, tag = "2")]
+    pub removable_end: u64,
+    #[prost(message, optional, tag = "3")]
+    pub waiting: ::core::option::Option<TimedOffsetState>,
+    /// Ascending by cluster.
+    #[prost(message, repeated, tag = "4")]
+    pub copies: ::prost::alloc::vec::Vec<CopyProgressState>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TimedOffsetState {
+    #[prost(uint64, tag = "1")]
+    pub end: u64,
+    #[prost(int64, tag = "2")]
+    pub at: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopyProgressState {
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub progress: ::core::option::Option<TimedOffsetState>,
+}
 /// Sets the preferred leader, which leads whenever it can.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PreferLeaderCommand {
@@ -5145,6 +5325,9 @@ pub struct CreateStreamCommand {
 pub struct DeleteStreamCommand {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+    /// Absent: whichever stream has the name. From feature level 23 on.
+    #[prost(uint64, optional, tag = "2")]
+    pub stream_id: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PauseStreamCommand {
@@ -5322,6 +5505,8 @@ pub struct MetadataState {
     /// Absent if everything in it has its default, as it has below feature level 21.
     #[prost(message, optional, tag = "17")]
     pub placement: ::core::option::Option<PlacementState>,
+    #[prost(message, optional, tag = "18")]
+    pub agreed_settings: ::core::option::Option<AgreedSettingsState>,
 }
 /// Activity events that are not published yet.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5528,6 +5713,8 @@ pub struct BrokerState {
     /// Absent if the broker has reported nothing about its disk.
     #[prost(message, optional, tag = "15")]
     pub disk: ::core::option::Option<BrokerDiskState>,
+    #[prost(message, optional, tag = "16")]
+    pub settings: ::core::option::Option<RankedSettings>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StreamState {
@@ -5609,6 +5796,8 @@ pub struct PartitionState {
     /// From feature level 16 on. The end of the lost offsets that unclean elections have given up; 0 if there are none.
     #[prost(uint64, tag = "19")]
     pub given_up_end: u64,
+    #[prost(message, optional, tag = "20")]
+    pub tombstones: ::core::option::Option<TombstonesState>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LossState {
@@ -12149,6 +12338,73 @@ pub struct AccessStandingRequest {
     pub version_min: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TimeRequest {}
+/// Times in nanoseconds since 1970.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TimeAnswer {
+    /// The server's own clock.
+    #[prost(int64, tag = "1")]
+    pub own: i64,
+    /// The time of most servers, if it knows that.
+    #[prost(int64, optional, tag = "2")]
+    pub agreed: ::core::option::Option<i64>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NumberedPartition {
+    #[prost(uint64, tag = "1")]
+    pub stream: u64,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CompactedRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<NumberedPartition>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompactedAnswer {
+    /// For each partition of the request: readers get no value that a record before this offset has replaced.
+    #[prost(uint64, repeated, tag = "1")]
+    pub ends: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaderEpochEndRequest {
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<NumberedPartition>,
+    #[prost(uint64, tag = "2")]
+    pub epoch: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaderEpochEndAnswer {
+    /// False if the server does not lead the partition, or does not know yet what is committed.
+    #[prost(bool, tag = "1")]
+    pub is_known: bool,
+    /// The newest epoch up to the one of the request, and where the later ones begin.
+    #[prost(uint64, optional, tag = "2")]
+    pub epoch: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "3")]
+    pub end: u64,
+    /// The first offset that the leader cannot read.
+    #[prost(uint64, optional, tag = "4")]
+    pub first_damaged: ::core::option::Option<u64>,
+    /// The start of its first segment that has offsets without a record.
+    #[prost(uint64, optional, tag = "5")]
+    pub first_gap: ::core::option::Option<u64>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DiscardRequest {
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<NumberedPartition>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DiscardAnswer {
+    #[prost(uint32, tag = "1")]
+    pub count: u32,
+    /// Why the files could not be deleted.
+    #[prost(string, optional, tag = "2")]
+    pub failure: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GroupStreamsRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GroupStreamsAnswer {
@@ -13926,6 +14182,100 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "AskMqtt"));
             crate::untyped::call(&mut self.inner, req, path, codec).await
         }
+        /// The time of the called server.
+        pub async fn fetch_time(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TimeRequest>,
+        ) -> std::result::Result<tonic::Response<super::TimeAnswer>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::untyped::UntypedCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/FetchTime",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchTime"));
+            crate::untyped::call(&mut self.inner, req, path, codec).await
+        }
+        /// How far the replicas on the called server are compacted.
+        pub async fn fetch_compacted(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CompactedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompactedAnswer>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::untyped::UntypedCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/FetchCompacted",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchCompacted"));
+            crate::untyped::call(&mut self.inner, req, path, codec).await
+        }
+        /// Where a leader epoch ends in a partition that the called server leads.
+        pub async fn fetch_epoch_end(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LeaderEpochEndRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LeaderEpochEndAnswer>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::untyped::UntypedCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/FetchEpochEnd",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "FetchEpochEnd"));
+            crate::untyped::call(&mut self.inner, req, path, codec).await
+        }
+        /// Deletes the messages of a partition that the called server keeps although the leader lacks them.
+        pub async fn discard_copies(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DiscardRequest>,
+        ) -> std::result::Result<tonic::Response<super::DiscardAnswer>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::untyped::UntypedCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/DiscardCopies",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "DiscardCopies"));
+            crate::untyped::call(&mut self.inner, req, path, codec).await
+        }
         /// Messages on behalf of the clients of another server, for partitions led here. Answered in the order in which
         /// outcomes are known.
         pub async fn publish(
@@ -14146,6 +14496,29 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::EncodedMqtt>,
         ) -> std::result::Result<tonic::Response<super::EncodedMqtt>, tonic::Status>;
+        /// The time of the called server.
+        async fn fetch_time(
+            &self,
+            request: tonic::Request<super::TimeRequest>,
+        ) -> std::result::Result<tonic::Response<super::TimeAnswer>, tonic::Status>;
+        /// How far the replicas on the called server are compacted.
+        async fn fetch_compacted(
+            &self,
+            request: tonic::Request<super::CompactedRequest>,
+        ) -> std::result::Result<tonic::Response<super::CompactedAnswer>, tonic::Status>;
+        /// Where a leader epoch ends in a partition that the called server leads.
+        async fn fetch_epoch_end(
+            &self,
+            request: tonic::Request<super::LeaderEpochEndRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LeaderEpochEndAnswer>,
+            tonic::Status,
+        >;
+        /// Deletes the messages of a partition that the called server keeps although the leader lacks them.
+        async fn discard_copies(
+            &self,
+            request: tonic::Request<super::DiscardRequest>,
+        ) -> std::result::Result<tonic::Response<super::DiscardAnswer>, tonic::Status>;
         /// Server streaming response type for the Publish method.
         type PublishStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ForwardedOutcome, tonic::Status>,
@@ -15526,6 +15899,180 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AskMqttSvc(inner);
+                        let codec = crate::untyped::UntypedCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/FetchTime" => {
+                    #[allow(non_camel_case_types)]
+                    struct FetchTimeSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::TimeRequest>
+                    for FetchTimeSvc<T> {
+                        type Response = super::TimeAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TimeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::fetch_time(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchTimeSvc(inner);
+                        let codec = crate::untyped::UntypedCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/FetchCompacted" => {
+                    #[allow(non_camel_case_types)]
+                    struct FetchCompactedSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::CompactedRequest>
+                    for FetchCompactedSvc<T> {
+                        type Response = super::CompactedAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CompactedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::fetch_compacted(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchCompactedSvc(inner);
+                        let codec = crate::untyped::UntypedCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/FetchEpochEnd" => {
+                    #[allow(non_camel_case_types)]
+                    struct FetchEpochEndSvc<T: Peer>(pub Arc<T>);
+                    impl<
+                        T: Peer,
+                    > tonic::server::UnaryService<super::LeaderEpochEndRequest>
+                    for FetchEpochEndSvc<T> {
+                        type Response = super::LeaderEpochEndAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LeaderEpochEndRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::fetch_epoch_end(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchEpochEndSvc(inner);
+                        let codec = crate::untyped::UntypedCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/DiscardCopies" => {
+                    #[allow(non_camel_case_types)]
+                    struct DiscardCopiesSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::DiscardRequest>
+                    for DiscardCopiesSvc<T> {
+                        type Response = super::DiscardAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DiscardRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::discard_copies(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DiscardCopiesSvc(inner);
                         let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -19579,6 +20126,20 @@ pub struct CopyRequest {
     /// Slots of which the caller wants nothing more.
     #[prost(uint64, repeated, tag = "5")]
     pub stops: ::prost::alloc::vec::Vec<u64>,
+    /// In the first request: the caller's own cluster. Empty from release 0.1.3.
+    #[prost(string, tag = "6")]
+    pub caller_cluster_id: ::prost::alloc::string::String,
+    /// How far the caller has come. The source keeps later tombstones for it.
+    #[prost(message, repeated, tag = "7")]
+    pub stored: ::prost::alloc::vec::Vec<CopyStored>,
+}
+/// The caller has committed all that the source has sent for a slot before this offset.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopyStored {
+    #[prost(uint64, tag = "1")]
+    pub slot: u64,
+    #[prost(uint64, tag = "2")]
+    pub end: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CopyWant {
@@ -19623,6 +20184,9 @@ pub struct CopyWant {
     /// For a switch: asks for a piece as soon as the end is final. A server that sends no `ends` does not know this.
     #[prost(bool, tag = "16")]
     pub awaits_final_end: bool,
+    /// The caller's name for the stream that it fills. It tells several links of one cluster apart.
+    #[prost(string, tag = "17")]
+    pub target_stream: ::prost::alloc::string::String,
 }
 /// The offsets that a takeover has skipped. Two logs of one stream are the same up to the first gap that only one has.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -77,6 +77,8 @@ pub struct StorageTroubles {
     /// A text for operators if messages have timestamps ahead of this broker's clock; `None` = no such message is
     /// known.
     pub clock_trouble: Option<String>,
+    /// Lines about what differs from the other servers: the clock, settings, and messages that only this one has.
+    pub differences: Vec<String>,
     /// Why the broker is cut off from the network it is attached to; `None` = it is connected, or attached to no
     /// network.
     pub network_trouble: Option<String>,

@@ -53,7 +53,7 @@ impl AdminCalls<'_> {
     /// The settings that apply to a stream on this broker; `None` = no stream has this name.
     pub fn stream_settings(self, _request: &Authorized<()>, name: &str) -> Option<Vec<DescribedSetting>> {
         let stream = self.broker.agreed(name)?;
-        Some(self.node.replicas.stream_defaults.describe(&stream.overrides))
+        Some(self.node.replicas.defaults.applied().streams.describe(&stream.overrides))
     }
 
     /// One partition, from its leader.

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use liftbridge_auth::Authorized;
 use liftbridge_boxed::boxed;
+use liftbridge_commitlog::{LogKeys, master_keys_in_use};
 use liftbridge_metadata_raft::metadata_keys_in_use;
-use liftbridge_partition::{ChangeKeys, classes};
+use liftbridge_partition::{ChangeKeys, PartitionKeys, classes, spawn_blocking};
 use liftbridge_types::BrokerId;
 use thiserror::Error;
 
@@ -105,11 +106,34 @@ impl AdminCalls<'_> {
                 }
             }
         }
+        self.add_kept_copies(change, &mut report).await;
         // The next round of uploads wraps the data keys of these manifests with the current key.
         let state = self.node.member.metadata.state();
         let archived = state.streams().iter().flat_map(|stream| &stream.partitions).filter_map(|it| it.archived());
         archived.for_each(|pointer| report.add(pointer.master_keys.iter().map(|id| (id.clone(), 1)).collect()));
         Ok(report)
+    }
+
+    /// The files of former replicas may be the last copy of messages, so their keys count too.
+    async fn add_kept_copies(self, change: ChangeKeys, report: &mut KeysReport) {
+        let replicas = &self.node.replicas;
+        let copies = Vec::from_iter(replicas.kept_copies.known.lock().values().map(|copy| copy.files.clone()));
+        for copy in copies {
+            let storage = replicas.volume.directory(&copy.directory());
+            let keys = LogKeys { ring: replicas.host.keys().clone(), place: copy.former_directory().into() };
+            let look = move || {
+                let rewrapped = if change == ChangeKeys::Rewrap { keys.rewrap(&*storage)? } else { 0 };
+                master_keys_in_use(&*storage).map(|in_use| PartitionKeys { in_use, rewrapped })
+            };
+            match spawn_blocking(look).await {
+                Ok(Ok(keys)) => {
+                    report.rewrapped += keys.rewrapped;
+                    report.add(keys.in_use);
+                }
+                Ok(Err(error)) => report.fail(format!("`{}`: {error}", copy.directory())),
+                Err(error) => report.fail(format!("`{}`: {error}", copy.directory())),
+            }
+        }
     }
 
     async fn read_keys_again(self) -> Result<(), ChangeKeysError> {

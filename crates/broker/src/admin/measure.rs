@@ -36,6 +36,8 @@ impl AdminCalls<'_> {
         replicas.host.refresh_metrics();
         replicas.show_troubles(&agreed, is_disk_full);
         replicas.show_awaited_records();
+        self.node.show_clock();
+        self.node.show_kept_copies();
         self.show_moves();
         describe_streams();
         replicas.show_traffic();

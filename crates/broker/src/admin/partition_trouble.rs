@@ -85,6 +85,7 @@ mod tests {
             loss: None,
             unclean_epoch: None,
             given_up_end: Offset::ZERO,
+            tombstones: None,
         }
     }
 

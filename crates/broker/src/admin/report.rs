@@ -184,6 +184,7 @@ impl AdminCalls<'_> {
             .chain(storage.queue_trouble)
             .chain(storage.schema_trouble)
             .chain(storage.link_trouble)
+            .chain(storage.differences)
             .chain(of_archive)
             .collect()
     }

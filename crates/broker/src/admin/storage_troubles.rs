@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use liftbridge_coordinator::WARNING_PREFIX;
 use liftbridge_partition::Partition;
 
 use crate::admin::administration::{ReplicaStorage, StorageTroubles, TroubledPage, TroubledReplica};
@@ -35,6 +36,9 @@ impl Node {
             partition: replica.route().partition,
             storage: storage_of(replica),
         });
+        let of_settings = self.replicas.defaults.differences().into_iter().map(|it| format!("{WARNING_PREFIX}{it}"));
+        let differences =
+            self.kept_copies_lines(&sees).into_iter().chain(self.clock_line()).chain(of_settings).collect();
         StorageTroubles {
             metadata_failure: self.member.metadata.failure().map(|failure| failure.to_string()),
             damaged_metadata: self.member.metadata.damaged_files(),
@@ -47,6 +51,7 @@ impl Node {
             schema_trouble: self.schema_trouble(),
             link_trouble: self.link_trouble(),
             clock_trouble: self.replicas.host.clock_trouble(),
+            differences,
             network_trouble: self.external.get().and_then(|external| external.trouble()),
             offline_count,
             damaged_count,

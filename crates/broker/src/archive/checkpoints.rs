@@ -98,12 +98,13 @@ impl Node {
             .replicas
             .archive
             .archives()
-            .write_backup(name, self.replicas.stream_defaults.encryption, present)
+            .write_backup(name, self.replicas.defaults.applied().streams.encryption, present)
             .await?)
     }
 
     pub(super) async fn write_catalogue(&self, catalogue: &Catalogue) -> Result<(), ArchiveCallError> {
-        let (access, is_encrypted) = (&self.replicas.archive, self.replicas.stream_defaults.encryption);
+        let access = &self.replicas.archive;
+        let is_encrypted = self.replicas.defaults.applied().streams.encryption;
         let written = access.archives().write_catalogue(catalogue, is_encrypted).await;
         access.note(Task::Catalogue, written.as_ref().err().map(ToString::to_string));
         written?;
@@ -113,6 +114,10 @@ impl Node {
 
     /// Deletes the objects that neither this catalogue, nor a kept one, nor a pin refers to.
     pub(super) async fn sweep(&self, present: &Catalogue) -> Result<Swept, ArchiveCallError> {
+        if !self.replicas.clock.is_confirmed() {
+            let reason = "too few servers confirm this server's clock, so it cannot tell which pins have ended";
+            return Err(ArchiveCallError::Refused(reason.to_owned()));
+        }
         let access = &self.replicas.archive;
         let swept = access.archives().sweep(present, self.kept_catalogues()).await;
         access.note(Task::Sweep, swept.as_ref().err().map(|error| format!("the sweep has failed: {error}")));

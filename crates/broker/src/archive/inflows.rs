@@ -30,7 +30,7 @@ impl Node {
     /// Lifts the age limit of a stream if it would remove the messages that the stream is about to get. Returns the
     /// line that tells the operator.
     pub(super) fn spare_old_messages(&self, stream: &mut CreateStream, oldest: Option<Timestamp>) -> Option<String> {
-        let age = self.replicas.stream_defaults.with_overrides(&stream.overrides).retention_max_age?;
+        let age = self.replicas.defaults.applied().streams.with_overrides(&stream.overrides).retention_max_age?;
         oldest.filter(|oldest| {
             self.replicas.clock.now().since(*oldest) > age.saturating_add(age / RETENTION_SLACK_DIVISOR)
         })?;

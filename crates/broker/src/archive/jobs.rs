@@ -5,13 +5,14 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use liftbridge_commitlog::{LogView, SegmentSummary};
+use liftbridge_commitlog::{LogView, RetentionLimits, SegmentSummary};
 use liftbridge_metadata_raft::{Partition as AgreedPartition, PartitionName, Stream};
-use liftbridge_partition::{Partition, ReadFailure, RunState, retention_limits};
+use liftbridge_partition::{LogKey, Partition, ReadFailure, RunState, retention_limits};
 use liftbridge_tiered_storage::{ArchiveError, Job, LeaderLog, LogRead, Round};
 use liftbridge_types::internal_streams::SCHEMAS;
-use liftbridge_types::{ObjectId, Offset};
+use liftbridge_types::{ArchivePointer, ObjectId, Offset, StreamSettings};
 
+use crate::housekeeping_state::CompactedArchives;
 use crate::node::Node;
 use crate::streams::Inflow;
 use crate::streams::LocalStream;
@@ -96,8 +97,15 @@ impl Led {
             true => None,
             false => self.replica.view_for_upload().await,
         };
-        let may_skip_damage = agreed.isr.len() == agreed.replicas.len();
-        let log = view.map(|view| LedLog { replica: Arc::clone(&self.replica), view, may_skip_damage });
+        let key = (self.stream.id, name.partition);
+        let log = view.map(|view| LedLog {
+            replica: Arc::clone(&self.replica),
+            key,
+            compacted_archives: &node.compacted_archives,
+            compared_end: view.compared_end().max(agreed.tombstones_end()),
+            view,
+            may_skip_damage: agreed.isr.len() == agreed.replicas.len(),
+        });
         if log.is_none() && (has_news || uploads && seen.state != RunState::Paused) {
             round.trouble.get_or_insert_with(|| "a partition is offline, so it is not uploaded".to_owned());
         }
@@ -125,8 +133,9 @@ impl Led {
             trimmed_to: agreed.trimmed_to,
             log: log.as_ref().map(|log| log as &dyn LeaderLog),
             goal: if is_held { Offset::ZERO } else { goal },
-            retention: retention_limits(&settings),
+            retention: limits_by_confirmed_clock(node, &settings),
             is_compacted: settings.compact_enabled,
+            needs_compacting: settings.compact_enabled && !is_held && node.compacted_archives.holds_back(key, &agreed),
             is_encrypted: settings.encryption,
             rewraps: lack.is_none()
                 && old_keys.iter().any(|id| !keys.is_current(id))
@@ -150,6 +159,12 @@ impl Led {
     }
 }
 
+/// The limits of retention. A clock that may be wrong removes nothing for its age.
+fn limits_by_confirmed_clock(node: &Node, settings: &StreamSettings) -> RetentionLimits {
+    let age = settings.retention_max_age.filter(|_| node.replicas.clock.is_confirmed());
+    RetentionLimits { age, ..retention_limits(settings) }
+}
+
 /// Why this server's current master key must not encrypt the partition in the archive: every replica has to read it.
 pub(super) fn lack_of_key(node: &Node, agreed: &AgreedPartition) -> Option<String> {
     let Some(current) = node.replicas.host.keys().check_values().pop() else {
@@ -165,14 +180,18 @@ pub(super) fn lack_of_key(node: &Node, agreed: &AgreedPartition) -> Option<Strin
     ))
 }
 
-struct LedLog {
+struct LedLog<'a> {
     replica: Arc<Partition>,
+    key: LogKey,
+    compacted_archives: &'a CompactedArchives,
     view: LogView,
+    /// The upload has read no value that a record before this offset replaces.
+    compared_end: Offset,
     /// Whether all replicas are in sync. Otherwise one that is away may have the records that are damaged here.
     may_skip_damage: bool,
 }
 
-impl LeaderLog for LedLog {
+impl LeaderLog for LedLog<'_> {
     fn committed(&self) -> Range<Offset> {
         self.view.log_start()..self.replica.published_state().seen().decided.decided_end
     }
@@ -181,9 +200,16 @@ impl LeaderLog for LedLog {
         self.view.segments()
     }
 
+    fn on_replaced(&self, pointer: &ArchivePointer) {
+        self.compacted_archives.on_replaced(self.key, pointer, self.compared_end);
+    }
+
     fn read(&self, offsets: Range<Offset>) -> BoxFuture<'_, LogRead> {
         Box::pin(async move {
             match self.replica.read_stored(&self.view, offsets, READ_BYTES).await {
+                _ if self.replica.published_state().tombstones_end() > self.compared_end => {
+                    LogRead::Failed("tombstones were removed during the upload: raise the delete retention".to_owned())
+                }
                 Ok(batches) => LogRead::Batches(batches),
                 Err(ReadFailure::Damaged(offsets)) if self.may_skip_damage => LogRead::DamagedUntil(offsets.end),
                 // The stream was deleted.

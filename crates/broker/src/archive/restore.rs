@@ -171,8 +171,11 @@ async fn create(node: &Arc<Node>, plan: &Plan, stream: &CataloguedStream) -> Res
         RestoreMode::MountPinned => Inflow::Pinned,
         RestoreMode::Refer | RestoreMode::Copy | RestoreMode::Adopt => Inflow::Restore,
     };
-    if node.member.metadata.state().streams().get(name.as_str()).is_some_and(|it| is_half_restored(it)) {
-        node.member.agreement.reach(Command::DeleteStream(DeleteStream { name: name.clone() })).await?;
+    let feature_level = node.member.metadata.state().feature_level();
+    let present = node.member.metadata.state().streams().get(name.as_str()).cloned();
+    if let Some(half) = present.filter(|it| is_half_restored(it)) {
+        let delete = DeleteStream::exactly(name.clone(), half.id, feature_level);
+        node.member.agreement.reach(Command::DeleteStream(delete)).await?;
     }
     let id = node.create_with_inflow(stream.definition.clone(), inflow).await?;
     // A mount takes no messages of its own, so it needs nothing but the offsets.

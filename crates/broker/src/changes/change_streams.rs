@@ -9,7 +9,7 @@ use liftbridge_commitlog::InvalidMasterKey;
 use liftbridge_metadata_raft as metadata;
 use liftbridge_metadata_raft::{Command, PARTITIONS_PER_STREAM_MAX, Rejection, ReplicaCount};
 use liftbridge_partition::MetadataUnavailable;
-use liftbridge_types::{BrokerId, PartitionId, SettingOverrides, StreamName};
+use liftbridge_types::{BrokerId, PartitionId, SettingOverrides, StreamName, StreamSetting};
 
 use crate::broker::StreamCalls;
 use crate::errors::{ChangeStreamError, CreateStreamError, MinimumAboveReplicas, NotAgreed};
@@ -24,7 +24,8 @@ impl StreamCalls<'_> {
     /// See [`CreateStreamError`].
     #[boxed]
     pub async fn create_stream(self, request: Authorized<CreateStream>) -> Result<(), CreateStreamError> {
-        let CreateStream { name, subject, group, partitions, replication_factor, overrides } = request.into_request();
+        let CreateStream { name, subject, group, partitions, replication_factor, mut overrides } =
+            request.into_request();
         if is_reserved(name.as_str()) {
             return Err(CreateStreamError::Reserved);
         }
@@ -35,6 +36,7 @@ impl StreamCalls<'_> {
         if let Some(place) = self.node.replicas.host.full_disk() {
             return Err(CreateStreamError::DiskFull { place });
         }
+        self.note_rules(name.as_str(), &mut overrides, &[]);
         let created = name.clone();
         let command = Command::CreateStream(metadata::CreateStream {
             name,
@@ -67,7 +69,7 @@ impl StreamCalls<'_> {
             return Err(ChangeStreamError::Reserved);
         }
         let name = StreamName::new(&name).map_err(|_| ChangeStreamError::StreamNotFound)?;
-        self.change(Command::DeleteStream(metadata::DeleteStream { name })).await
+        self.change(Command::DeleteStream(metadata::DeleteStream::named(name))).await
     }
 
     /// Changes settings of a stream. They apply on this server at once, and on other servers as soon as they learn
@@ -77,16 +79,17 @@ impl StreamCalls<'_> {
     /// See [`ChangeStreamError`].
     #[boxed]
     pub async fn alter_stream(self, request: Authorized<AlterStream>) -> Result<(), ChangeStreamError> {
-        let AlterStream { name, changes, unset } = request.into_request();
+        let AlterStream { name, mut changes, unset } = request.into_request();
         if self.broker.is_servers_stream(&name) {
             return Err(ChangeStreamError::ReservedSettings);
         }
         self.check_master_key(&changes).map_err(ChangeStreamError::NoMasterKey)?;
+        self.note_rules(&name, &mut changes, &unset);
         if let Some(stream) = self.broker.agreed(&name)
             && let Some(links) = self.node.link_service()
         {
             let overrides = stream.overrides.changed_by(&changes).without(&unset);
-            let wanted = self.node.replicas.stream_defaults.with_overrides(&overrides);
+            let wanted = self.node.replicas.defaults.applied().streams.with_overrides(&overrides);
             if let Some(objection) = links.objection_to_settings(&name, &wanted) {
                 return Err(ChangeStreamError::Linked(objection));
             }
@@ -99,6 +102,14 @@ impl StreamCalls<'_> {
         }
         let name = StreamName::new(&name).map_err(|_| ChangeStreamError::StreamNotFound)?;
         self.change(Command::AlterStream(metadata::AlterStream { name, changes, unset })).await
+    }
+
+    /// The notes are topic configs, which the first feature levels lack.
+    fn note_rules(self, name: &str, changes: &mut SettingOverrides, unset: &[StreamSetting]) {
+        if self.broker.check_level(metadata::KAFKA_LEVEL).is_ok() {
+            let stored = self.broker.agreed(name).map(|stream| stream.overrides.topic_configs.clone());
+            super::setting_rules::note_rules(changes, unset, &stored.unwrap_or_default());
+        }
     }
 
     /// Refuses to turn encryption on if this server has no master key. The other servers are not checked.

@@ -129,6 +129,11 @@ impl StorageFile for Watched<dyn StorageFile> {
         self.inner.truncate(bytes)
     }
 
+    fn punch_hole(&self, bytes: u64) -> io::Result<()> {
+        let _open = self.watch.begin(DiskOperation::Write);
+        self.inner.punch_hole(bytes)
+    }
+
     fn drop_cache(&self) -> io::Result<()> {
         self.inner.drop_cache()
     }

@@ -179,6 +179,36 @@ classes!(PreferLeaderError, metadata Metadata {
     Self::NoReplica { .. } => WrongState.because("no-replica"),
 });
 
+/// No copies were discarded, or not all.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum DiscardCopiesError {
+    /// No such stream or partition.
+    #[error("partition not found")]
+    NotFound,
+    /// The cluster has no server with this id.
+    #[error("server not found: `liftbridge-admin cluster members` lists the ids")]
+    NoServer,
+    /// There is nothing to discard.
+    #[error("`{server}` keeps no messages of this partition that the leader lacks")]
+    NoCopy {
+        /// The requested server.
+        server: BrokerId,
+    },
+    /// The server did not answer, or could not delete the files.
+    #[error("the files may still be there: {reason}")]
+    Failed {
+        /// What went wrong.
+        reason: String,
+    },
+}
+
+classes!(DiscardCopiesError {
+    Self::NotFound => NotFound.because("no-partition"),
+    Self::NoServer => NotFound.because("no-server"),
+    Self::NoCopy { .. } => WrongState.because("no-copy"),
+    Self::Failed { .. } => Unavailable.because("not-discarded"),
+});
+
 /// Replicas were not moved.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum MoveReplicasError {

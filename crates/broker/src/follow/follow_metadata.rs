@@ -13,7 +13,9 @@ use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use liftbridge_metadata_raft::{Applied, ChangedPartitions, ClusterEvent, DeletedStream, LogIndex, Stream};
+use liftbridge_metadata_raft::{
+    AgreedStreams, Applied, ChangedPartitions, ClusterEvent, DeletedStream, LogIndex, Stream,
+};
 use liftbridge_partition::{Completion, Partition, spawn_blocking};
 use tokio::sync::mpsc;
 
@@ -177,6 +179,8 @@ impl MetadataFollower {
                 open(node, stream).await;
             }
             Work::Alter(stream) => alter::alter(&node.replicas, &stream.name, stream.id, &stream.overrides).await,
+            Work::SetDefaults(agreed) => node.follow_defaults(agreed),
+            Work::AlterAll => alter::alter_all(&node.replicas).await,
             Work::Reassign(reassigned) => reassign::reassign(node, reassigned, &mut self.leader_changes).await,
             Work::Trim(trimmed) => reassign::trim(node, trimmed).await,
             Work::ShowArchived(archived) => reassign::show_archived(node, &archived),
@@ -201,11 +205,11 @@ impl MetadataFollower {
 
 /// The streams of the metadata and those that are known here.
 fn all_streams(node: &Node) -> AllStreams {
-    let (index, agreed) = node.member.metadata.streams();
+    let AgreedStreams { index, streams: agreed, settings } = node.member.metadata.streams_and_settings();
     tracing::info!(%index, streams = agreed.len(), "catching up from a full copy of the metadata");
     let here = node.replicas.streams.all().into_iter();
     let here = here.map(|stream| DeletedStream { id: stream.id, name: stream.name.clone() }).collect();
-    AllStreams { index, agreed, here }
+    AllStreams { index, agreed, settings, here }
 }
 
 /// Logs changes of the cluster's members.

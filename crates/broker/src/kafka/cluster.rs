@@ -110,8 +110,8 @@ impl KafkaCalls<'_> {
     }
 
     /// The settings of streams that have none of their own.
-    pub fn stream_defaults(&self) -> &StreamSettings {
-        &self.node.replicas.stream_defaults
+    pub fn stream_defaults(self) -> StreamSettings {
+        self.node.replicas.defaults.applied().streams.clone()
     }
 
     /// The most bytes of one message.

@@ -80,6 +80,11 @@ impl TopicError {
 }
 
 impl MqttCalls<'_> {
+    /// The longest time for which the cluster keeps a session. `None` if this server was not configured with one.
+    pub fn session_expiry_max(self) -> Option<std::time::Duration> {
+        self.node.replicas.defaults.applied().session_expiry_max
+    }
+
     /// The time of the server's clock.
     pub fn now(self) -> Timestamp {
         self.node.replicas.clock.now()

@@ -84,7 +84,11 @@ impl LedLog for OwnLog {
     }
 
     fn now(&self) -> Timestamp {
-        self.node.upgrade().map_or(Timestamp::EPOCH, |node| node.replicas.clock.now())
+        self.node.upgrade().map_or(Timestamp::EPOCH, |node| node.replicas.cluster_clock.time_for_expiry())
+    }
+
+    fn is_clock_confirmed(&self) -> bool {
+        self.node.upgrade().is_some_and(|node| node.replicas.clock.is_confirmed())
     }
 
     fn append(&self, messages: Vec<Message>) -> BoxFuture<'_, Vec<oneshot::Receiver<PublishOutcome>>> {

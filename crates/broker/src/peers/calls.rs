@@ -21,11 +21,12 @@ use liftbridge_transactions::{
     AskOutcome, ChangeName, EndTransaction, Ended, JoinTransaction, ListNames, Marker, Name, OpenName, Participant,
     Producer, Serial, TransactionError,
 };
-use liftbridge_types::{GroupId, Offset, PartitionId, Sequence, StreamId, Timestamp};
+use liftbridge_types::{GroupId, LeaderEpoch, Offset, PartitionId, Sequence, StreamId, Timestamp};
 
 use crate::access_follower::AccessStatus;
 use crate::reports::{CommittedRanges, GroupStream, ReportTopic, ServerReport};
 use crate::requests::{Fetch, FetchError, Fetched};
+pub use crate::rules::kept_copies::LeaderEpochEnd;
 
 /// How long a change of rules waits for the other servers to use it.
 pub const ACCESS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -162,6 +163,43 @@ pub struct MessageTimes {
 /// Asks a server in which streams it keeps positions of consumer groups. An older release names none.
 #[derive(Clone, Copy, Debug)]
 pub struct AskGroupStreams;
+
+/// Asks a server for its time.
+#[derive(Clone, Copy, Debug)]
+pub struct AskTime;
+
+/// The answer to [`AskTime`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ServerTime {
+    /// The server's own clock.
+    pub own: Timestamp,
+    /// The time of most servers, if it knows that.
+    pub agreed: Option<Timestamp>,
+}
+
+/// Asks a server how far its replicas of these partitions are compacted. The answer has one offset for each.
+#[derive(Clone, Debug)]
+pub struct AskCompacted {
+    /// The partitions.
+    pub partitions: Vec<(StreamId, PartitionId)>,
+}
+
+/// Asks a partition's leader where an epoch ends in its log. The answer is `None` if the server cannot tell.
+#[derive(Clone, Copy, Debug)]
+pub struct AskEpochEnd {
+    /// The partition.
+    pub partition: (StreamId, PartitionId),
+    /// The epoch.
+    pub epoch: LeaderEpoch,
+}
+
+/// Asks a server to delete what it keeps of a partition although the leader lacks it. The answer is the number of
+/// copies, or why they could not be deleted.
+#[derive(Clone, Copy, Debug)]
+pub struct AskToDiscard {
+    /// The partition.
+    pub partition: (StreamId, PartitionId),
+}
 
 /// A question for the links on a server. The answer is `None` while they do not run.
 #[derive(Clone, Debug)]
@@ -303,6 +341,11 @@ calls! {
     QueueProgress(AskProgress) -> LeaderProgress, |_| SURVEY;
     // The partition is loaded, its messages are read, and then the change is committed.
     ChangeQueuePartition(ChangePartition) -> Result<PartitionChanged, QueueError>, |_| Duration::from_secs(20);
+    Time(AskTime) -> ServerTime, |_| Duration::from_secs(1);
+    Compacted(AskCompacted) -> Vec<Offset>, |_| SURVEY;
+    EpochEnd(AskEpochEnd) -> Option<LeaderEpochEnd>, |_| SURVEY;
+    // Deleting many files takes its time.
+    Discard(AskToDiscard) -> Result<u32, String>, |_| Duration::from_secs(20);
     Links(AskLinks) -> Option<Bytes>, |_| SURVEY;
     Mqtt(MqttCall) -> Result<MqttAnswer, MqttError>, |_| COMMITS;
 }

@@ -40,7 +40,8 @@ impl ReadCalls<'_> {
             Err(refusal) => return Err(FetchError::unavailable(&refusal)),
         };
         let agreed = self.broker.agreed(name).filter(|agreed| agreed.id == stream.id).ok_or(FetchError::NotFound)?;
-        let window = agreed.overrides.duplicate_window.unwrap_or(self.node.replicas.stream_defaults.duplicate_window);
+        let window =
+            agreed.overrides.duplicate_window.unwrap_or(self.node.replicas.defaults.applied().streams.duplicate_window);
         Ok(StreamOutline {
             name: stream.name.clone(),
             id: stream.id,

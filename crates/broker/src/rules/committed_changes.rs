@@ -18,7 +18,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use liftbridge_metadata_raft::{
-    AlteredStream, ChangedPartitions, ClusterEvent, DeletedStream, LogIndex, ReassignedPartitions, Stream,
+    AgreedSettings, AlteredStream, ChangedPartitions, ClusterEvent, DeletedStream, LogIndex, ReassignedPartitions,
+    Stream,
 };
 use liftbridge_types::{BrokerId, GroupId, StreamId};
 
@@ -34,6 +35,10 @@ pub(crate) enum Work {
     Renew(Arc<Stream>),
     /// Use these settings.
     Alter(AlteredStream),
+    /// Use these defaults for the streams that are opened or altered from now on.
+    SetDefaults(Option<Arc<AgreedSettings>>),
+    /// Pass the defaults on to all streams.
+    AlterAll,
     /// Give the partitions these leaders and replicas.
     Reassign(ReassignedPartitions),
     /// Remove the beginning of the partitions. Afterwards no subscriber here sees the removed records.
@@ -64,6 +69,8 @@ pub(crate) struct AllStreams {
     pub(crate) index: LogIndex,
     /// The streams that exist at this index.
     pub(crate) agreed: Vec<Arc<Stream>>,
+    /// The settings that are agreed on at this index.
+    pub(crate) settings: Option<Arc<AgreedSettings>>,
     /// The streams that are known here, some of which may be deleted.
     pub(crate) here: Vec<DeletedStream>,
 }
@@ -114,6 +121,7 @@ impl CommittedChanges {
             _ if is_known => return Vec::new(),
             ClusterEvent::BrokerRegistered { id, .. } if id == self.me => return Vec::new(),
             ClusterEvent::BrokerRegistered { id, .. } => Work::RenewLife(id),
+            ClusterEvent::SettingsAgreed(agreed) => return vec![Work::SetDefaults(Some(agreed)), Work::AlterAll],
             ClusterEvent::StreamCreated(stream) => Work::Create(stream),
             ClusterEvent::PartitionsAdded(stream) => Work::Renew(stream),
             ClusterEvent::StreamAltered(stream) => Work::Alter(stream),
@@ -154,12 +162,12 @@ impl CommittedChanges {
     }
 
     /// This server had fallen too far behind, so it compares everything here with the committed state.
-    fn replace(&mut self, AllStreams { index, agreed, here }: AllStreams) -> Vec<Work> {
+    fn replace(&mut self, AllStreams { index, agreed, settings, here }: AllStreams) -> Vec<Work> {
         self.opened_at = Some(index);
         let agreed_ids: BTreeSet<StreamId> = agreed.iter().map(|stream| stream.id).collect();
         let (kept, gone): (Vec<_>, Vec<_>) = here.into_iter().partition(|stream| agreed_ids.contains(&stream.id));
         let kept: BTreeSet<StreamId> = kept.iter().map(|stream| stream.id).collect();
-        let mut work = vec![Work::FollowMembers];
+        let mut work = vec![Work::FollowMembers, Work::SetDefaults(settings)];
         work.extend(gone.into_iter().map(Work::Delete));
         work.extend(
             agreed.into_iter().map(
@@ -225,10 +233,13 @@ mod tests {
         let index = LogIndex::new(9);
         check(&mut changes, 9, ClusterEvent::Replaced, &[Work::FollowMembers]);
         changes.on_opened(LogIndex::new(2));
-        let all = || AllStreams { index, agreed: Vec::new(), here: vec![deleted(1)] };
+        let all = || AllStreams { index, agreed: Vec::new(), settings: None, here: vec![deleted(1)] };
         let work = changes.work_for(index, ClusterEvent::Replaced, all);
         let rest = [Work::FollowGroups(None), Work::RemoveOrphans(index)];
-        assert_eq!(work, [&[Work::FollowMembers, Work::Delete(deleted(1))], &rest[..]].concat());
+        assert_eq!(
+            work,
+            [&[Work::FollowMembers, Work::SetDefaults(None), Work::Delete(deleted(1))], &rest[..]].concat()
+        );
         check(&mut changes, 9, ClusterEvent::PartitionsPaused(paused(1)), &[]);
     }
 }

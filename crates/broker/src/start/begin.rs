@@ -21,11 +21,12 @@ use std::num::NonZero;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use crate::housekeeping;
 use liftbridge_boxed::boxed;
 use liftbridge_commitlog::{Journal, JournalContent, Volume};
 use liftbridge_metadata_raft::{
-    Applied, CLUSTER_LEVEL, DeletedStream, EncryptionAtRest, LogIndex, Metadata, MetadataOptions, NoteJoinedError,
-    Part, Ports, Presence, RaftStatus, Recovery, Stream, note_joined,
+    AgreedStreams, Applied, CLUSTER_LEVEL, DeletedStream, EncryptionAtRest, LogIndex, Metadata, MetadataOptions,
+    NoteJoinedError, Part, Ports, Presence, RaftStatus, Recovery, Stream, note_joined,
 };
 use liftbridge_partition::{
     Clock, Missing, SharedFiles, SystemClock, clean_stop, has_threads, settle_side_by_side, spawn_blocking,
@@ -54,7 +55,7 @@ use crate::inbox::Inbox;
 use crate::node::Node;
 use crate::own_streams::{own_subject, publish_activity, read_ahead, wait_for_own_stream};
 use crate::read::{make_cursors_stream, put_out_the_silent, tell_of_the_unread};
-use crate::start::feature_level::{allow_journal_when_safe, tell_of_held_level};
+use crate::start::feature_level::{allow_new_files_when_safe, tell_of_held_level};
 use crate::start::identity::{Identity, check_identity, identify};
 use crate::start::join_cluster::{Membership, join_cluster};
 use crate::start::registration::register;
@@ -162,14 +163,14 @@ pub(crate) async fn begin_node(
     let shared_tables = Arc::default();
     let node = Arc::new(Node {
         member,
-        replicas: Arc::new(replicas),
         advertised: (config.advertised_host.clone(), config.advertised_port),
         revision: config.revision,
         key_source: config.key_source.clone(),
         runtime: Handle::current(),
         external: OnceLock::new(),
         links: OnceLock::new(),
-        coordinators: Coordinators::new(&config, &shared_tables),
+        coordinators: Coordinators::new(&config, &replicas.defaults, &shared_tables),
+        replicas: Arc::new(replicas),
         balancing: crate::balancing_state::BalancingState::new(&config.cluster),
         group_timeouts: config.group_timeouts,
         member_sessions: MemberSessions::new(identity.id.clone(), config.group_timeouts.consumer),
@@ -183,6 +184,8 @@ pub(crate) async fn begin_node(
         late_relay: LateRelay::default(),
         settings: OnceLock::new(),
         histories: Histories::default(),
+        served_links: Default::default(),
+        compacted_archives: Default::default(),
         shared_tables,
         has_founded: identity.presence == Presence::Nothing && membership.is_none(),
     });
@@ -214,7 +217,11 @@ impl Start {
         }
         node.member.on_registered(incarnation);
         tell_of_held_level(&node.member, &config.cluster);
-        allow_journal_when_safe(&node.replicas);
+        allow_new_files_when_safe(&node.replicas);
+        // No log is cleaned by the settings of the last run, or by a clock that no other server has confirmed.
+        let prepared =
+            async { tokio::join!(housekeeping::declare_settings(&node), housekeeping::compare_clocks(&node)) };
+        follower.catch_up_during(&node, prepared).await;
         node.tell_of_producers();
         node.tell_of_moves();
         let opened_at = open_streams(&node, config.log_workers).await?;
@@ -226,6 +233,11 @@ impl Start {
         node.follow_groups(None);
         node.member.readiness.send_replace(Readiness::Opened);
         tokio::spawn(follower.run());
+        tokio::spawn(housekeeping::keep_settings_declared(Arc::downgrade(&node)));
+        tokio::spawn(housekeeping::keep_comparing_clocks(Arc::downgrade(&node)));
+        tokio::spawn(housekeeping::check_kept_copies(Arc::downgrade(&node)));
+        tokio::spawn(housekeeping::remove_tombstones(Arc::downgrade(&node)));
+        tokio::spawn(housekeeping::keep_erasing_journal(Arc::downgrade(&node)));
         tokio::spawn(put_out_the_silent(Arc::downgrade(&node)));
         tokio::spawn(tell_of_the_unread(Arc::downgrade(&node)));
         tokio::spawn(crate::transactions::watch_transactions(Arc::downgrade(&node)));
@@ -448,7 +460,8 @@ fn is_to_vote(node: &Node) -> bool {
 /// Opens the partitions on this server, several streams at a time. Returns the index of the state they were opened
 /// in.
 async fn open_streams(node: &Arc<Node>, threads_max: usize) -> Result<LogIndex, StartError> {
-    let (index, streams): (LogIndex, Vec<Arc<Stream>>) = node.member.metadata.streams();
+    let AgreedStreams { index, streams, settings } = node.member.metadata.streams_and_settings();
+    node.follow_defaults(settings);
     node.replicas.host.keep_journal_entries_of(|directory| directories::is_kept(directory, &streams, &node.member.id));
     // A simulation must not depend on the processors of its machine.
     let processors = std::thread::available_parallelism().ok().filter(|_| has_threads()).map_or(1, NonZero::get);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use liftbridge_metadata_raft::{FEATURE_LEVEL, JOURNAL_LEVEL, JOURNAL_RING_LEVEL};
+use liftbridge_metadata_raft::{FEATURE_LEVEL, HOUSEKEEPING_LEVEL, JOURNAL_LEVEL, JOURNAL_RING_LEVEL};
 use liftbridge_partition::PartitionHost;
 use tokio::sync::oneshot;
 
@@ -11,8 +11,9 @@ use crate::cluster_config::ClusterConfig;
 use crate::streams::LocalReplicas;
 
 /// Lets the partitions use the journal as soon as older releases refuse this data directory. They cannot read the
-/// journal, and would start without the messages in it.
-pub(super) fn allow_journal_when_safe(replicas: &Arc<LocalReplicas>) {
+/// journal, and would start without the messages in it. The same goes for holes in log files.
+pub(super) fn allow_new_files_when_safe(replicas: &Arc<LocalReplicas>) {
+    once_level_is_stored(replicas, HOUSEKEEPING_LEVEL, PartitionHost::allow_holes);
     once_level_is_stored(replicas, JOURNAL_RING_LEVEL, PartitionHost::allow_journal_ring);
     once_level_is_stored(replicas, JOURNAL_LEVEL, PartitionHost::allow_journal);
 }
@@ -29,8 +30,9 @@ fn once_level_is_stored(replicas: &Arc<LocalReplicas>, level: u32, allow: fn(&Pa
             && let Some(replicas) = replicas.upgrade()
         {
             allow(&replicas.host);
-            // One upgrade may pass both levels of the journal.
-            if level == JOURNAL_RING_LEVEL || replicas.member.metadata.state().feature_level() < JOURNAL_RING_LEVEL {
+            // One upgrade may pass several of these levels.
+            let reached = replicas.member.metadata.state().feature_level();
+            if [JOURNAL_RING_LEVEL, HOUSEKEEPING_LEVEL].iter().all(|later| *later <= level || *later > reached) {
                 tracing::info!(level, "upgrade is final: older releases refuse this data directory");
             }
         }

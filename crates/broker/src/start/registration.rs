@@ -102,8 +102,9 @@ async fn look_for_lost(
 ) -> Result<LostLogs, StartError> {
     let (replicas, known_logs) = (Arc::clone(replicas), Arc::clone(&identity.known_logs));
     let looked = spawn_blocking(move || {
-        let LocalReplicas { member, volume, stream_defaults, .. } = &*replicas;
-        let doubts = |overrides: &SettingOverrides| missing.doubts(&stream_defaults.with_overrides(overrides));
+        let LocalReplicas { member, volume, defaults, .. } = &*replicas;
+        let doubts =
+            |overrides: &SettingOverrides| missing.doubts(&defaults.configured.streams.with_overrides(overrides));
         lost.look(&known_logs, &**volume, &member.id, member.metadata.streams(), doubts).map(|()| lost)
     });
     let looked = looked.await.map_err(|error| StartError::Storage { reason: error.to_string() })?;

@@ -8,14 +8,17 @@ use liftbridge_commitlog::Volume;
 use liftbridge_metadata_raft::{ClusterState, Partition as AgreedPartition, Stream};
 use liftbridge_partition::{Clock, HostConfig, Partition, PartitionHost, PartitionRoute, PartitionSpec, SharedFiles};
 use liftbridge_replication::{Assignment, BrokerLife};
-use liftbridge_types::{BrokerId, BrokerIncarnation, PartitionEpoch, PartitionId, StreamName, StreamSettings, Subject};
+use liftbridge_types::{BrokerId, BrokerIncarnation, PartitionEpoch, PartitionId, StreamName, Subject};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::archive_access::{ArchiveAccess, ColdReads};
 use crate::cluster::ClusterMember;
+use crate::cluster_clock::ClusterClock;
 use crate::config::BrokerConfig;
+use crate::defaults::ServerDefaults;
 use crate::directories;
+use crate::housekeeping_state::KeptCopies;
 use crate::streams::{
     Attachment, LocalPartition, LocalStream, LocalStreams, ReplicaAssignment, ResumeAll, Subjects, SubscriberChanges,
     in_sync_limit, in_sync_minimum,
@@ -29,8 +32,11 @@ const HEARSAY_TIMEOUT: Duration = Duration::from_millis(200);
 pub(crate) struct LocalReplicas {
     pub(crate) member: Arc<ClusterMember>,
     pub(crate) volume: Arc<dyn Volume>,
-    pub(crate) stream_defaults: StreamSettings,
+    pub(crate) defaults: Arc<ServerDefaults>,
+    /// The time of the cluster. It is the same object as `cluster_clock`.
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) cluster_clock: Arc<ClusterClock>,
+    pub(crate) kept_copies: KeptCopies,
     pub(crate) host: Arc<PartitionHost>,
     pub(crate) archive: Arc<ArchiveAccess>,
     pub(crate) streams: LocalStreams,
@@ -53,6 +59,8 @@ impl LocalReplicas {
         files: SharedFiles,
         clock: Arc<dyn Clock>,
     ) -> Self {
+        let cluster_clock = Arc::new(ClusterClock::new(clock));
+        let clock: Arc<dyn Clock> = Arc::clone(&cluster_clock) as _;
         let archive = ArchiveAccess::new(
             config.archive.clone(),
             member.metadata.clone(),
@@ -65,7 +73,9 @@ impl LocalReplicas {
             archive,
             member,
             volume: Arc::clone(&config.volume),
-            stream_defaults: config.stream_defaults.clone(),
+            defaults: Arc::new(ServerDefaults::new(config)),
+            cluster_clock,
+            kept_copies: KeptCopies::default(),
             host: PartitionHost::start(&of_partitions, files, Arc::clone(&clock)),
             clock,
             streams: LocalStreams::default(),
@@ -80,7 +90,7 @@ impl LocalReplicas {
     /// Opens the partitions of a stream that this broker keeps, and returns the stream's entry. The entry shares the
     /// partitions of `before`, an earlier entry of the same stream. Blocks on file I/O.
     pub(crate) fn open_stream(&self, stream: &Stream, before: Option<&LocalStream>) -> Arc<LocalStream> {
-        let settings = self.stream_defaults.with_overrides(&stream.overrides);
+        let settings = self.defaults.applied().settings_of(stream.id, &stream.overrides);
         let known = before.map_or(&[][..], |before| &before.partitions);
         let open = |(id, agreed): (PartitionId, &AgreedPartition)| {
             let (route, pauses_itself) = (route(stream, id), settings.auto_pause_time.is_some());
@@ -101,6 +111,7 @@ impl LocalReplicas {
             schemas: super::SchemaRules::of(&stream.name, &settings, before.and_then(|it| it.schemas.as_deref())),
             partitions: known.iter().cloned().chain(stream.numbered_partitions().skip(known.len()).map(open)).collect(),
             settings,
+            overrides: stream.overrides.clone(),
             resuming: tokio::sync::Mutex::new(()),
             resume_all: before.map_or_else(|| ResumeAll::of(stream), |before| before.resume_all.clone()),
         };
@@ -184,7 +195,7 @@ impl LocalReplicas {
 
     /// The minimum of in-sync replicas for a partition, as far as its replicas allow.
     pub(crate) fn min_isr(&self, stream: &Stream, agreed: &AgreedPartition) -> Option<u32> {
-        in_sync_minimum(&self.stream_defaults, stream, agreed)
+        in_sync_minimum(&self.defaults.applied().streams, stream, agreed)
     }
 
     /// Whether the partition exists and no client has paused it. It may have paused itself.
@@ -245,6 +256,7 @@ pub(crate) fn assignment(state: &ClusterState, stream: Option<&Stream>, agreed: 
         unclean_epoch: agreed.unclean_epoch,
         lost_end: agreed.lost_end(),
         given_up_end: agreed.given_up_end,
+        tombstones_end: agreed.tombstones_end(),
     }
 }
 

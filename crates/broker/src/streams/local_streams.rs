@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use liftbridge_metadata_raft::PartitionName;
 use liftbridge_partition::{Partition, PartitionRoute, StreamPolicy};
-use liftbridge_types::{BrokerId, LeaderEpoch, PartitionId, StreamId, StreamName, StreamSettings, Subject};
+use liftbridge_types::{
+    BrokerId, LeaderEpoch, PartitionId, SettingOverrides, StreamId, StreamName, StreamSettings, Subject,
+};
 use parking_lot::RwLock;
 use tokio::time::{Instant, timeout_at};
 
@@ -294,6 +296,8 @@ pub(crate) struct LocalStream {
     pub(crate) name: StreamName,
     /// Its load-balance group, if it is in one.
     pub(crate) group: Option<String>,
+    /// Its own settings, as this server has carried them out.
+    pub(crate) overrides: SettingOverrides,
     /// What it accepts.
     pub(crate) policy: StreamPolicy,
     /// `None` if its messages are not checked against schemas.
@@ -316,7 +320,7 @@ impl LocalStream {
     }
 
     /// A copy of the stream with other settings. It shares the partitions.
-    pub(crate) fn with_settings(&self, settings: StreamSettings) -> Self {
+    pub(crate) fn with_settings(&self, overrides: SettingOverrides, settings: StreamSettings) -> Self {
         self.partitions.iter().for_each(|partition| partition.note_pauses_itself(settings.auto_pause_time.is_some()));
         Self {
             id: self.id,
@@ -325,6 +329,7 @@ impl LocalStream {
             policy: self.policy.with_settings(&settings),
             schemas: super::SchemaRules::of(&self.name, &settings, self.schemas.as_deref()),
             partitions: self.partitions.clone(),
+            overrides,
             settings,
             resuming: tokio::sync::Mutex::new(()),
             resume_all: self.resume_all.clone(),

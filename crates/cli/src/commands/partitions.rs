@@ -1,6 +1,7 @@
 //! `partitions`: commands for single partitions.
 
 mod assign;
+mod discard;
 mod elect;
 mod explain;
 mod prefer;
@@ -29,6 +30,8 @@ pub(crate) enum PartitionsCommand {
     Prefer(prefer::PreferArguments),
     /// Have a server lead a partition without a leader. Committed messages that this server lacks are lost.
     Elect(elect::ElectArguments),
+    /// Delete the messages that a server keeps although the leader lacks them, as after a forced election.
+    Discard(discard::DiscardArguments),
 }
 
 pub(crate) async fn run(command: &PartitionsCommand, client: &Client, output: &mut Output) -> Result<(), Failure> {
@@ -37,6 +40,7 @@ pub(crate) async fn run(command: &PartitionsCommand, client: &Client, output: &m
         PartitionsCommand::Producers(arguments) => producers::run(arguments, client, output).await,
         PartitionsCommand::Assign(arguments) => assign::run(arguments, client, output).await,
         PartitionsCommand::Prefer(arguments) => prefer::run(arguments, client, output).await,
+        PartitionsCommand::Discard(arguments) => discard::run(arguments, client, output).await,
         PartitionsCommand::Elect(arguments) => elect::run(arguments, client, output).await,
     }
 }

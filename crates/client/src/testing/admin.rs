@@ -125,6 +125,13 @@ impl Admin for MockBroker {
         admin.trims.pop_front().unwrap_or_else(|| Err(Status::not_found("partition not found"))).map(Response::new)
     }
 
+    async fn discard_copies(
+        &self,
+        _: Request<wire::DiscardCopiesRequest>,
+    ) -> Result<Response<wire::DiscardCopiesResponse>, Status> {
+        self.refuse_or(|_| wire::DiscardCopiesResponse { count: 1 })
+    }
+
     async fn prefer_leader(
         &self,
         request: Request<wire::PreferLeaderRequest>,

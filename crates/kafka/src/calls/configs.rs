@@ -66,7 +66,7 @@ fn of_topic(client: &Client, name: &str, with_synonyms: bool) -> Result<Vec<Desc
     let stream = client.topic(name)?;
     let described = topic_configs::describe(
         &stream.overrides,
-        client.broker().kafka().stream_defaults(),
+        &client.broker().kafka().stream_defaults(),
         stream.replica_count as usize,
     );
     let config = |it: Described| {
@@ -90,7 +90,7 @@ fn of_topic(client: &Client, name: &str, with_synonyms: bool) -> Result<Vec<Desc
 fn of_broker(client: &Client, number: &str) -> Vec<DescribeConfigsResourceResult> {
     let (config, kafka) = (&client.context.config, client.broker().kafka());
     let replicas = kafka.nodes().len().min(config.topics.replicas as usize);
-    let of_topics = topic_configs::describe(&SettingOverrides::default(), kafka.stream_defaults(), replicas);
+    let of_topics = topic_configs::describe(&SettingOverrides::default(), &kafka.stream_defaults(), replicas);
     let of_topics = of_topics.into_iter().filter_map(|it| Some((it.broker_name?, it.value_type, it.default)));
     let node = kafka.nodes().into_iter().find(|node| node.number.to_string() == number);
     let addresses = node.iter().flat_map(|node| &node.addresses).zip(0..);
@@ -237,18 +237,19 @@ async fn change(
         .caller
         .confirm(&Need::on(Action::AlterStream, name))
         .map_err(|refusal| Failure::refused(Kind::Stream, &refusal))?;
-    let before = OwnConfigs::of(&client.topic(name)?.overrides, client.broker().kafka().stream_defaults());
+    let topic = client.topic(name)?;
+    let before = OwnConfigs::of(&topic.overrides, &client.broker().kafka().stream_defaults());
     let mut after = before.clone();
     change(&mut after)?;
     if client.broker().is_servers_stream(name) {
         // Its settings are fixed, but Kafka's tool sets these lists before it moves replicas with a throttle.
         after.delete_throttled_replicas();
     }
-    if is_dry_run || after == before {
+    let changes = after.changes_since(&before, &topic.overrides.topic_configs);
+    if is_dry_run || changes.is_empty() {
         return Ok(());
     }
-    let (changes, unset) = after.changes_since(&before);
-    let request = AlterStream { name: name.to_owned(), changes, unset };
+    let request = AlterStream { name: name.to_owned(), changes: changes.set, unset: changes.unset };
     Failure::of_change(client.caller.change(request, |it| client.broker().streams().alter_stream(it)).await)
 }
 

@@ -99,7 +99,7 @@ async fn create(
     let subject = subject
         .or_else(|| Subject::new(&topic.name).or_else(|_| Subject::new("_")).ok())
         .ok_or(ErrorCode::INVALID_TOPIC_EXCEPTION)?;
-    let described = topic_configs::describe(&overrides, broker.kafka().stream_defaults(), replicas as usize);
+    let described = topic_configs::describe(&overrides, &broker.kafka().stream_defaults(), replicas as usize);
     let stream = CreateStream {
         name,
         subject,

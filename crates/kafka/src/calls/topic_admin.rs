@@ -95,7 +95,7 @@ async fn trim(
     let stream = client.topic(topic)?;
     let led = broker.reading().led(&admitted, topic, asked.partition_index)?;
     let status = led.status();
-    if is_only_compacted(&stream.overrides, broker.kafka().stream_defaults()) {
+    if is_only_compacted(&stream.overrides, &broker.kafka().stream_defaults()) {
         return Err(ErrorCode::POLICY_VIOLATION.into());
     }
     let before =

@@ -1,13 +1,13 @@
 //! The configs that are set on one topic, and the settings of a stream that they mean.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 use std::time::Duration;
 
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_types::{
-    SchemaSettings, SettingChanges, SettingDefinition, SettingOverrides, StreamCompression, StreamSetting,
-    StreamSettings, Subject, TopicConfigs,
+    SchemaSettings, SettingChanges, SettingDefinition, SettingOverrides, StreamCompression, StreamSettings, Subject,
+    TopicConfigs,
 };
 
 use super::table::{
@@ -27,7 +27,11 @@ const NO_POLICY: &str = "none";
 
 /// Checked values, by the names in the table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct OwnConfigs(BTreeMap<&'static str, String>);
+pub(crate) struct OwnConfigs {
+    values: BTreeMap<&'static str, String>,
+    /// The configs that a request has set, perhaps to the value that they had.
+    named: BTreeSet<&'static str>,
+}
 
 fn invalid(text: String) -> Failure {
     Failure::new(ErrorCode::INVALID_CONFIG, text)
@@ -45,7 +49,7 @@ impl OwnConfigs {
     pub(crate) fn of(overrides: &SettingOverrides, defaults: &StreamSettings) -> Self {
         let stored =
             overrides.topic_configs.iter().filter_map(|(name, value)| Some((find(name).ok()?.name, value.to_owned())));
-        let mut own = Self(stored.collect());
+        let mut own = Self { values: stored.collect(), named: BTreeSet::new() };
         let settings = defaults.with_overrides(overrides);
         let policy = match (cleanup_policy(&settings), own.get(CLEANUP_POLICY)) {
             ("compact", Some("compact,delete")) => "compact,delete",
@@ -56,8 +60,8 @@ impl OwnConfigs {
         let as_stored = own.overrides();
         let unlimited = |is_unlimited: bool, value: String| if is_unlimited { "-1".to_owned() } else { value };
         let mut put = |name, value: Option<String>| match value {
-            Some(value) => own.0.insert(name, value),
-            None => own.0.remove(name),
+            Some(value) => own.values.insert(name, value),
+            None => own.values.remove(name),
         };
         put(CLEANUP_POLICY, overrides.compact_enabled.map(|_| policy.to_owned()));
         // Without `delete` the settings have no limits, and the stored configs wait for another policy.
@@ -95,6 +99,8 @@ impl OwnConfigs {
             }
         }
         let mut overrides = own.overrides();
+        keep_at_least(&mut overrides);
+        overrides.topic_configs.set(TopicConfigs::REMOVES_TOMBSTONES, "true");
         if subject.is_none() {
             overrides.topic_configs.set(TopicConfigs::LISTENS, "false");
         }
@@ -102,7 +108,7 @@ impl OwnConfigs {
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&str> {
-        self.0.get(name).map(String::as_str)
+        self.values.get(name).map(String::as_str)
     }
 
     /// The value as Kafka writes it.
@@ -121,28 +127,29 @@ impl OwnConfigs {
             .values
             .check(value)
             .map_err(|valid| invalid(format!("Invalid value for `{name}`: it must be {valid}")))?;
+        self.named.insert(config.name);
         let is_no_policy = name == CLEANUP_POLICY && checked.is_empty();
-        self.0.insert(config.name, if is_no_policy { NO_POLICY.to_owned() } else { checked });
-        self.0.retain(|_, value| !value.is_empty());
+        self.values.insert(config.name, if is_no_policy { NO_POLICY.to_owned() } else { checked });
+        self.values.retain(|_, value| !value.is_empty());
         Ok(())
     }
 
     /// The name need not be known. MirrorMaker deletes each config of a newer Kafka that is at its default.
     pub(crate) fn delete(&mut self, name: &str) {
-        self.0.remove(name);
+        self.values.remove(name);
     }
 
     pub(crate) fn delete_throttled_replicas(&mut self) {
-        self.0.retain(|name, _| !find(name).is_ok_and(|config| matches!(config.values, Values::Throttled)));
+        self.values.retain(|name, _| !find(name).is_ok_and(|config| matches!(config.values, Values::Throttled)));
     }
 
     /// Removes all configs. A mirror stays one, and checks and our own settings stay: a tool that replaces all configs
     /// does not know those.
     pub(crate) fn clear(&mut self) {
-        self.0.retain(|name, _| {
+        self.values.retain(|name, _| {
             *name == TopicConfigs::MIRROR
                 || SchemaSettings::has_config(name)
-                || SettingDefinition::stored_as(name).is_some()
+                || SettingDefinition::stored_as(name).is_some() && *name != TopicConfigs::DELETE_RETENTION
         });
     }
 
@@ -167,7 +174,7 @@ impl OwnConfigs {
         // Here 0 means no limit. In Kafka that is -1, and 0 keeps nothing.
         let as_limit = |number: i64| u64::try_from(number).map_or(0, |it| it.max(1));
         let limit = |name| no_limit.or(self.number(name).map(as_limit));
-        let stored = self.0.iter().filter(|(name, _)| !SETTINGS_ONLY.contains(name));
+        let stored = self.values.iter().filter(|(name, _)| !SETTINGS_ONLY.contains(name));
         SettingOverrides {
             compact_enabled: policy.map(|policy| policy.contains("compact")),
             retention_max_age: limit(RETENTION_MS).map(Duration::from_millis),
@@ -197,9 +204,36 @@ impl OwnConfigs {
         with_level.and_then(|text| text.parse().ok()).or_else(|| codec.parse().ok())
     }
 
-    /// The settings to change and to remove. All others stay as they are, whatever listener has set them.
-    pub(crate) fn changes_since(&self, before: &Self) -> (SettingOverrides, Vec<StreamSetting>) {
-        let SettingChanges { set, unset, .. } = SettingChanges::between(&before.overrides(), &self.overrides());
-        (set, unset)
+    /// The settings to change and to remove. All others stay as they are, whatever listener has set them. `stored` are
+    /// the stream's present configs.
+    pub(crate) fn changes_since(&self, before: &Self, stored: &TopicConfigs) -> SettingChanges {
+        let after = self.overrides();
+        let mut changes = SettingChanges::between(&before.overrides(), &after);
+        // The same value still changes a limit that has another rule, and a time that has had no effect.
+        let keeps_at_least = stored.get::<String>(TopicConfigs::BYTES_RULE).as_deref() == Some(TopicConfigs::AT_LEAST);
+        if self.named.contains(RETENTION_BYTES) && !keeps_at_least {
+            changes.set.retention_max_bytes =
+                after.retention_max_bytes.filter(|bytes| *bytes > 0).or(changes.set.retention_max_bytes);
+        }
+        keep_at_least(&mut changes.set);
+        let time = self.get(TopicConfigs::DELETE_RETENTION);
+        match stored.delete_retention() {
+            None if self.named.contains(TopicConfigs::DELETE_RETENTION) => {
+                time.inspect(|time| changes.set.topic_configs.set(TopicConfigs::DELETE_RETENTION, time));
+            }
+            // Without the config, Kafka's default applies.
+            Some(_) if time != before.get(TopicConfigs::DELETE_RETENTION) => {
+                changes.set.topic_configs.set(TopicConfigs::REMOVES_TOMBSTONES, "true");
+            }
+            None | Some(_) => {}
+        }
+        changes
+    }
+}
+
+/// In Kafka, `retention.bytes` is what a partition keeps at least.
+fn keep_at_least(settings: &mut SettingOverrides) {
+    if settings.retention_max_bytes.is_some_and(|bytes| bytes > 0) {
+        settings.topic_configs.set(TopicConfigs::BYTES_RULE, TopicConfigs::AT_LEAST);
     }
 }

@@ -162,7 +162,8 @@ pub(super) static CONFIGS: LazyLock<Vec<Config>> = LazyLock::new(|| {
     let of_settings = SettingDefinition::all().filter_map(|setting| {
         Some(config(setting.stored_config()?, Values::Setting(setting), setting.config_default()?))
     });
-    KAFKA_CONFIGS.iter().copied().chain(of_settings).collect()
+    let is_ours = |config: &Config| KAFKA_CONFIGS.iter().all(|of_kafka| of_kafka.name != config.name);
+    KAFKA_CONFIGS.iter().copied().chain(of_settings.filter(is_ours)).collect()
 });
 
 /// These take the values that Kafka takes. A new setting of ours goes into the table in `liftbridge-types` instead.
@@ -203,8 +204,7 @@ const KAFKA_CONFIGS: &[Config] = &[
     config("redpanda.value.schema.id.validation", Values::Flag, "false"),
     of_schemas("redpanda.value.subject.name.strategy", TOPIC_STRATEGY),
     config("unclean.leader.election.enable", Values::Off, "false"),
-    // The newest tombstone of a key is never removed, which keeps the promise of every value.
-    config("delete.retention.ms", Values::Long(0), "86400000"),
+    config(TopicConfigs::DELETE_RETENTION, Values::Long(0), "86400000"),
     // These are only stored and shown. Many tools set them, and they tune parts that are different here.
     config("compression.lz4.level", Values::Between(1, 17), "9"),
     config("errors.deadletterqueue.group.enable", Values::Flag, "false"),

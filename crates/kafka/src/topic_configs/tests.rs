@@ -12,8 +12,8 @@ fn altered(overrides: &SettingOverrides, change: impl FnOnce(&mut OwnConfigs)) -
     let before = OwnConfigs::of(overrides, &StreamSettings::default());
     let mut after = before.clone();
     change(&mut after);
-    let (changes, unset) = after.changes_since(&before);
-    overrides.changed_by(&changes).without(&unset)
+    let changes = after.changes_since(&before, &overrides.topic_configs);
+    overrides.changed_by(&changes.set).without(&changes.unset)
 }
 
 fn shown(overrides: &SettingOverrides, name: &str) -> (Option<String>, String) {
@@ -138,4 +138,25 @@ fn a_topic_of_kafka_3_keeps_its_policy_and_its_limit_on_times() {
         liftbridge_broker::StreamPolicy::new(&settings(&old), 1).kafka_rules(liftbridge_types::Codec::None, 100).times,
         30..=170
     );
+}
+
+#[test]
+fn a_size_limit_keeps_at_least_its_size_once_it_is_set_by_this_protocol() {
+    use liftbridge_types::TopicConfigs;
+    let rule = |overrides: &SettingOverrides| overrides.topic_configs.get::<String>(TopicConfigs::BYTES_RULE);
+    let at_least = Some(TopicConfigs::AT_LEAST.to_owned());
+    assert_eq!(rule(&created(&[("retention.bytes", "4096")])), at_least);
+
+    let stored = SettingOverrides { retention_max_bytes: Some(4096), ..SettingOverrides::default() };
+    assert_eq!(rule(&altered(&stored, |own| own.set("retention.ms", Some("5")).unwrap())), None);
+    assert_eq!(rule(&altered(&stored, |own| own.set("retention.bytes", Some("4096")).unwrap())), at_least);
+}
+
+#[test]
+fn a_new_topic_removes_its_tombstones_after_kafkas_default_or_its_own_time() {
+    let time = |overrides: &SettingOverrides| overrides.topic_configs.delete_retention();
+    assert_eq!(time(&created(&[])), Some(Duration::from_hours(24)));
+    let short = created(&[("delete.retention.ms", "100")]);
+    assert_eq!(time(&short), Some(Duration::from_millis(100)));
+    assert_eq!(time(&altered(&short, |own| own.delete("delete.retention.ms"))), Some(Duration::from_hours(24)));
 }

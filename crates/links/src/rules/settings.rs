@@ -115,4 +115,14 @@ mod tests {
         );
         assert_eq!(Vec::from_iter(new.topic_configs.iter()), [(TopicConfigs::INFLOW, "link")]);
     }
+
+    #[test]
+    fn a_mirrors_own_limit_keeps_its_rule() {
+        let mut current = SettingOverrides { retention_max_bytes: Some(9), ..SettingOverrides::default() };
+        current.topic_configs.set(TopicConfigs::BYTES_RULE, TopicConfigs::AT_MOST);
+        let options = LinkPattern { own_settings: vec!["retention-max-bytes".to_owned()], ..LinkPattern::default() };
+        let changes = changes_to_follow(&exported(&StreamSettings::default()), &current, &options, None);
+        let rule = current.changed_by(&changes).topic_configs.get::<String>(TopicConfigs::BYTES_RULE);
+        assert_eq!(rule.as_deref(), Some(TopicConfigs::AT_MOST));
+    }
 }

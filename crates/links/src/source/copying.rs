@@ -1,6 +1,7 @@
 //! The source's side of a `Copy` call. Each partition has a task, and they take turns at the caller's credit.
 
 mod ends;
+mod tombstones;
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -11,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use liftbridge_auth::{Action, Authorized, Limit};
-use liftbridge_broker::{LedPartition, NotLed, ReadClient, ReadFailure, ReadOutcome};
+use liftbridge_broker::{CopyProgress, LedPartition, NotLed, ReadClient, ReadFailure, ReadOutcome};
 use liftbridge_commitlog::{Batch, BatchError, BatchRole};
 use liftbridge_gate::{Caller, Meter, Need};
 use liftbridge_pool::Claim;
@@ -51,6 +52,10 @@ struct Sender {
     caller: Caller,
     answers: PieceSender,
     compresses: bool,
+    /// The caller's own cluster. Empty if it has an older release, which does not report what it has stored.
+    caller_cluster_id: String,
+    /// How far each slot is copied.
+    progress: parking_lot::Mutex<HashMap<u64, CopyProgress>>,
     /// How many bytes of batches the caller has allowed since the call began. It never falls.
     credit: watch::Sender<u64>,
     send_state: Mutex<SendState>,
@@ -98,13 +103,23 @@ impl Links {
         mut requests: impl futures_util::Stream<Item = Result<CopyRequest, Status>> + Unpin,
         answers: PieceSender,
     ) -> Result<(), Status> {
-        let Some(CopyRequest { cluster_id, compresses, .. }) = requests.try_next().await? else { return Ok(()) };
+        let Some(CopyRequest { cluster_id, compresses, caller_cluster_id, .. }) = requests.try_next().await? else {
+            return Ok(());
+        };
         if cluster_id != self.broker.cluster_id() {
             return Err(Status::failed_precondition(wrong_cluster(&self.broker.cluster_id()).detail));
         }
         let send_state = Mutex::new(SendState { sent_bytes: 0, meter: caller.meter(Limit::Fetch) });
-        let sender =
-            Arc::new(Sender { links: self, caller, answers, compresses, credit: watch::Sender::new(0), send_state });
+        let sender = Arc::new(Sender {
+            links: self,
+            caller,
+            answers,
+            compresses,
+            caller_cluster_id,
+            progress: Default::default(),
+            credit: watch::Sender::new(0),
+            send_state,
+        });
         let mut tasks = JoinSet::new();
         let mut slots = HashMap::new();
         let mut heartbeats = interval(HEARTBEAT_INTERVAL);
@@ -112,7 +127,8 @@ impl Links {
         loop {
             tokio::select! {
                 request = requests.try_next() => {
-                    let Some(CopyRequest { credit, wants, stops, .. }) = request? else { return Ok(()) };
+                    let Some(CopyRequest { credit, wants, stops, stored, .. }) = request? else { return Ok(()) };
+                    sender.on_stored(stored, &stops);
                     sender.credit.send_if_modified(|known| std::mem::replace(known, credit.max(*known)) < credit);
                     if tasks.len() + wants.len() > SLOTS_MAX {
                         return Err(Status::invalid_argument(format!("a call has at most {SLOTS_MAX} partitions")));
@@ -195,6 +211,7 @@ impl Sender {
             refusal = revoked => refused(refusal).into(),
             Err(stop) = self.follow(want, allowed) => stop,
         };
+        self.progress.lock().remove(&want.slot);
         self.send_stop(want.slot, stop).await;
         want.slot
     }
@@ -219,6 +236,9 @@ impl Sender {
             None if want.from_start => led.status().log_start,
             None => self.compare(want, &stream, &led).await?,
         };
+        if let Err(status) = self.keep_tombstones(want, &led, next).await {
+            return Err(CopyStop { gaps: self.links.partition_state(&stream, led.id().1).gaps, ..status.into() });
+        }
         // It tells the caller that the logs agree.
         self.send_plain(self.piece(want, &stream, &led, next..next)).await?;
         let reader = new_reader_id();

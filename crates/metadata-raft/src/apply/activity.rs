@@ -100,6 +100,7 @@ fn activity_of(event: &ClusterEvent, streams: &Streams) -> Option<Activity> {
         | ClusterEvent::PartitionTrimmed(_)
         | ClusterEvent::PartitionsArchived(_)
         | ClusterEvent::OffsetsHidden(_)
+        | ClusterEvent::SettingsAgreed(_)
         | ClusterEvent::StreamAltered(_)
         | ClusterEvent::PartitionsAdded(_)
         | ClusterEvent::NodeChanged { .. }

@@ -53,6 +53,7 @@ impl ClusterState {
             is_stopping: false,
             // A restart frees no space, but the new incarnation measures the speed anew.
             disk: known.map_or_else(Disk::default, |broker| Disk { speed: DiskSpeed::Normal, ..broker.disk }),
+            settings: known.and_then(|broker| broker.settings.clone()),
             load,
         };
         let mut lost = BTreeSet::new();

@@ -44,7 +44,7 @@ impl ClusterState {
         let isr: Arc<[BrokerId]> = replicas.iter().filter(|id| partition.isr.contains(id)).cloned().collect();
         let leader = self.brokers.get(partition.leader.as_ref().filter(|id| isr.contains(id))?)?;
         let overrides = &self.streams.get(one.partition.stream.as_str())?.overrides;
-        let minimum = minimum_in_sync(replicas.len(), overrides.min_isr.or(leader.in_sync_min.map(Into::into)));
+        let minimum = minimum_in_sync(replicas.len(), overrides.min_isr.or(self.brokers.in_sync_min_under(leader)));
         let roles = ReplicaRoles { leaving: Arc::default(), eligible: Arc::default(), ..ReplicaRoles::of(partition) };
         (isr.len() >= minimum).then_some(ReplicaRoles { replicas, isr, ..roles })
     }

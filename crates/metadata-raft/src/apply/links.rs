@@ -32,7 +32,7 @@ impl ClusterState {
                 check(self.links.streams.get(&stream.name).map(|it| &it.entry), &entry)?;
                 // On a copy, because a creation that is refused must not leave the stream deleted.
                 let mut next = self.clone();
-                let mut events = next.delete_stream(index, &DeleteStream { name: stream.name.clone() })?;
+                let mut events = next.delete_stream(index, &DeleteStream::named(stream.name.clone()))?;
                 events.extend(next.change_links(index, LinkCommand::Create { stream, value: entry.value })?);
                 *self = next;
                 Ok(events)

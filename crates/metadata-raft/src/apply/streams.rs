@@ -119,6 +119,10 @@ impl ClusterState {
         index: LogIndex,
         command: &DeleteStream,
     ) -> Result<Vec<ClusterEvent>, Rejection> {
+        let present = self.streams.get(command.name.as_str()).map(|stream| stream.id);
+        if command.id.is_some() && command.id != present {
+            return Err(Rejection::StreamNotFound);
+        }
         let stream = self.streams.remove(&command.name).ok_or(Rejection::StreamNotFound)?;
         for partition in stream.partitions.iter().filter(|partition| !partition.paused) {
             self.brokers.count_closed(partition);
@@ -249,6 +253,7 @@ fn new_partition(index: LogIndex, place: Placement, overrides: &SettingOverrides
         loss: None,
         unclean_epoch: None,
         given_up_end: Offset::ZERO,
+        tombstones: None,
     }
 }
 

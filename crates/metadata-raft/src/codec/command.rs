@@ -20,8 +20,8 @@ use liftbridge_types::{
 use prost::Message;
 
 use super::{
-    DecodeError, archive, balancing, broker_id, check_version, directory_id, kafka, overrides, partition_id, port,
-    producers, queues, raft_id,
+    DecodeError, archive, balancing, broker_id, check_version, directory_id, housekeeping, kafka, overrides,
+    partition_id, port, producers, queues, raft_id,
 };
 use crate::command::{
     AddPartitions, AdvertiseKafka, AlterStream, BrokerLife, ChangeInSync, Command, CreateStream, DeleteStream,
@@ -40,8 +40,8 @@ pub(crate) fn encode_command(command: Command) -> Vec<u8> {
     let command = match command {
         Command::RegisterBroker(command) => Wire::RegisterBroker(encode_registration(command)),
         Command::CreateStream(command) => Wire::CreateStream(encode_create(command)),
-        Command::DeleteStream(DeleteStream { name }) => {
-            Wire::DeleteStream(v1::DeleteStreamCommand { name: name.as_str().to_owned() })
+        Command::DeleteStream(DeleteStream { name, id }) => {
+            Wire::DeleteStream(v1::DeleteStreamCommand { name: name.to_string(), stream_id: id.map(StreamId::get) })
         }
         Command::PauseStream(PauseStream { name, partitions, resume_all, at }) => {
             let (name, partitions, at) = (name.as_str().to_owned(), numbers(&partitions), at.as_nanos());
@@ -87,6 +87,8 @@ pub(crate) fn encode_command(command: Command) -> Vec<u8> {
         Command::PutQueue(queue) => Wire::PutQueue(queues::encode(&queue)),
         Command::ReportLoss(command) => Wire::ReportLoss(repairs::encode_loss(&command)),
         Command::MarkInternal(command) => Wire::MarkInternal(repairs::encode_mark(&command)),
+        Command::DeclareSettings(command) => Wire::DeclareSettings(housekeeping::encode_declaration(&command)),
+        Command::UpdateTombstones(updates) => Wire::UpdateTombstones(housekeeping::encode_updates(&updates)),
         Command::RemoveQueue(id) => Wire::RemoveQueue(id),
         Command::QueueMoves(moves) => Wire::QueueMoves(balancing::encode_moves(&moves)),
         Command::CancelMoves(selection) => Wire::CancelMoves(balancing::encode_selection(&selection)),
@@ -120,7 +122,7 @@ fn decode_kind(command: Wire) -> Result<Command, DecodeError> {
     Ok(match command {
         Wire::RegisterBroker(wire) => Command::RegisterBroker(decode_registration(wire)?),
         Wire::CreateStream(wire) => Command::CreateStream(decode_create(wire)?),
-        Wire::DeleteStream(wire) => Command::DeleteStream(DeleteStream { name: stream_name(&wire.name)? }),
+        Wire::DeleteStream(wire) => Command::DeleteStream(decode_delete(&wire)?),
         Wire::PauseStream(wire) => Command::PauseStream(decode_pause(&wire)?),
         Wire::ResumeStream(wire) => Command::ResumeStream(ResumeStream {
             name: stream_name(&wire.name)?,
@@ -162,6 +164,8 @@ fn decode_kind(command: Wire) -> Result<Command, DecodeError> {
         Wire::PutQueue(wire) => Command::PutQueue(Box::new(queues::decode(wire)?)),
         Wire::ReportLoss(wire) => Command::ReportLoss(repairs::decode_loss(wire)?),
         Wire::MarkInternal(wire) => Command::MarkInternal(repairs::decode_mark(&wire)?),
+        Wire::DeclareSettings(wire) => Command::DeclareSettings(housekeeping::decode_declaration(wire)?),
+        Wire::UpdateTombstones(wire) => Command::UpdateTombstones(housekeeping::decode_updates(wire)?),
         Wire::RemoveQueue(id) => Command::RemoveQueue(id),
         Wire::QueueMoves(wire) => Command::QueueMoves(balancing::decode_moves(wire)?),
         Wire::CancelMoves(wire) => Command::CancelMoves(balancing::decode_selection(wire)?),
@@ -247,6 +251,10 @@ fn decode_election(wire: v1::ElectUncleanCommand) -> Result<ElectUnclean, Decode
         partition: decode_partition(wire.partition)?,
         to: wire.to.as_deref().map(broker_id).transpose()?,
     })
+}
+
+fn decode_delete(wire: &v1::DeleteStreamCommand) -> Result<DeleteStream, DecodeError> {
+    Ok(DeleteStream { name: stream_name(&wire.name)?, id: wire.stream_id.map(StreamId::new) })
 }
 
 fn decode_pause(wire: &v1::PauseStreamCommand) -> Result<PauseStream, DecodeError> {

@@ -22,8 +22,8 @@ use super::command::{
     decode_join, decode_replicas, decode_timeout, encode_join, encode_replicas, encode_timeout, stream_name,
 };
 use super::{
-    DecodeError, archive, balancing, broker_id, check_version, directory_id, kafka, overrides, port, producers, queues,
-    raft_id,
+    DecodeError, archive, balancing, broker_id, check_version, directory_id, housekeeping, kafka, overrides, port,
+    producers, queues, raft_id,
 };
 use crate::cluster_state::{ClusterState, FEATURE_LEVEL};
 use crate::command::{PARTITIONS_PER_STREAM_MAX, ReplicaCount};
@@ -71,6 +71,7 @@ pub(crate) fn encode_snapshot(
         maintenance: broker.is_in_maintenance,
         stopping: broker.is_stopping,
         disk: balancing::encode_disk(broker.disk),
+        settings: broker.settings.as_deref().map(housekeeping::encode_settings),
         fenced: broker.fenced,
         rack: broker.rack.clone(),
         feature_level: broker.feature_level,
@@ -102,6 +103,7 @@ pub(crate) fn encode_snapshot(
             links: super::links::encode_links(state.links()),
             linked_streams: super::links::encode_streams(state.links()),
             placement: balancing::encode_state(&state.placement),
+            agreed_settings: state.agreed_settings().map(|agreed| housekeeping::encode_agreed(agreed)),
         }),
     };
     message.encode_to_vec()
@@ -113,7 +115,8 @@ pub(crate) fn decode_snapshot(bytes: &[u8]) -> Result<SnapshotContents, DecodeEr
     check_version("MetadataSnapshot", message.version, VERSION)?;
     let state = message.state.ok_or(DecodeError::Missing { field: "state" })?;
     check_version("feature level", state.feature_level, FEATURE_LEVEL)?;
-    let (brokers, ids) = decode_brokers(state.brokers)?;
+    let (mut brokers, ids) = decode_brokers(state.brokers)?;
+    brokers.agreed_settings = state.agreed_settings.map(housekeeping::decode_agreed).map(Arc::new);
     let nodes = decode_nodes(state.nodes, state.last_raft_id)?;
     let mut streams = Streams::default();
     let mut last_name = None;
@@ -186,6 +189,7 @@ fn decode_brokers(wire: Vec<v1::BrokerState>) -> Result<(Brokers, Vec<BrokerId>)
             is_in_maintenance: broker.maintenance,
             is_stopping: broker.stopping,
             disk: balancing::decode_disk(broker.disk)?,
+            settings: broker.settings.map(housekeeping::decode_settings).map(Arc::new),
             load: Load::default(),
         };
         brokers.insert(id.clone(), broker);
@@ -240,6 +244,7 @@ fn encode_stream(stream: &Stream, positions: &BTreeMap<&BrokerId, u32>) -> v1::S
         loss: partition.loss.as_deref().map(encode_loss),
         unclean_epoch: partition.unclean_epoch.map_or(0, LeaderEpoch::get),
         given_up_end: partition.given_up_end.get(),
+        tombstones: partition.tombstones.as_deref().map(housekeeping::encode_tombstones),
         leaving: partition.leaving.iter().filter_map(|id| positions.get(id).copied()).collect(),
         joined: partition.joined.iter().filter_map(|joined| encode_joined(joined, positions)).collect(),
         majority_of: match partition.majority_of {
@@ -324,6 +329,7 @@ fn decode_partition(
         loss: wire.loss.as_ref().map(decode_loss).transpose()?.map(Arc::new),
         unclean_epoch: (wire.unclean_epoch > 0).then_some(LeaderEpoch::new(wire.unclean_epoch)),
         given_up_end: Offset::new(wire.given_up_end),
+        tombstones: wire.tombstones.map(housekeeping::decode_tombstones).map(Arc::new),
     })
 }
 

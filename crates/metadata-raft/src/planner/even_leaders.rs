@@ -17,11 +17,16 @@ struct Handover {
     to: ServerNumber,
 }
 
+fn can_lead(server: &Server) -> bool {
+    server.takes_replicas() && !server.lacks_kafka_listener
+}
+
 fn share(server: &Server) -> Share {
     Share { of_stream: server.in_stream.led, of_all: server.load.led }
 }
 
 pub(super) fn even_out(layout: &mut Layout<'_>) {
+    keep_within_reach_of_kafka(layout);
     hand_over_directly(layout, Givers::Fullest);
     hand_over_directly(layout, Givers::AboveMean);
     for _ in 0..ROUNDS_MAX {
@@ -30,6 +35,19 @@ pub(super) fn even_out(layout: &mut Layout<'_>) {
         if layout.step_count == steps_before {
             let Some(chain) = find_chain(layout) else { return };
             chain.into_iter().for_each(|step| layout.prefer(step.entry, step.from, step.to));
+        }
+    }
+}
+
+/// A server without the Kafka listener of most others is the preferred leader only if no other replica can be.
+fn keep_within_reach_of_kafka(layout: &mut Layout<'_>) {
+    for at in 0..layout.entries.len() {
+        let is_out_of_reach = |it: &ServerNumber| layout.servers[*it].lacks_kafka_listener;
+        if is_open(layout, at) && layout.entries[at].replicas.first().is_some_and(is_out_of_reach) {
+            layout.turn_to(layout.entries[at].stream);
+            if let Some(step) = handovers(layout, at).min_by_key(|it| share(&layout.servers[it.to])) {
+                layout.prefer(at, step.from, step.to);
+            }
         }
     }
 }
@@ -44,13 +62,13 @@ fn is_open(layout: &Layout<'_>, at: usize) -> bool {
 fn handovers<'a>(layout: &'a Layout<'_>, at: usize) -> impl Iterator<Item = Handover> + 'a {
     let replicas = &layout.entries[at].replicas;
     let servers = &layout.servers;
-    let followers = replicas.iter().skip(1).filter(move |to| servers[**to].takes_replicas());
+    let followers = replicas.iter().skip(1).filter(move |to| can_lead(&servers[**to]));
     followers.map(move |to| Handover { entry: at, from: replicas[0], to: *to })
 }
 
 fn hand_over_directly(layout: &mut Layout<'_>, givers: Givers) {
     let count = |length: usize| u32::try_from(length).unwrap_or(u32::MAX);
-    let server_count = count(layout.servers.takers().count());
+    let server_count = count(layout.servers.all().filter(|it| can_lead(&layout.servers[*it])).count());
     let of_all = layout.servers.all().map(|it| layout.servers[it].load.led).sum();
     for at in 0..layout.entries.len() {
         if !is_open(layout, at) {
@@ -72,7 +90,7 @@ fn hand_over_directly(layout: &mut Layout<'_>, givers: Givers) {
 /// Example: `a` leads 6 partitions, `b` 5 and `c` 4, and `a` shares none with `c`. Then `a` hands one to `b`, and `b`
 /// another to `c`.
 fn find_chain(layout: &mut Layout<'_>) -> Option<Vec<Handover>> {
-    let mut starts = Vec::from_iter(layout.servers.takers());
+    let mut starts = Vec::from_iter(layout.servers.all().filter(|it| can_lead(&layout.servers[*it])));
     let fewest = starts.iter().map(|it| layout.servers[*it].load.led).min()?;
     starts.retain(|it| layout.servers[*it].load.led > fewest + 1);
     starts.sort_by_key(|it| Reverse(layout.servers[*it].load.led));

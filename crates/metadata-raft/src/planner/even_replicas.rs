@@ -56,7 +56,7 @@ fn share(server: &Server) -> Share {
 pub(super) fn even_out(layout: &mut Layout<'_>) {
     let percent = layout.evenness_percent();
     let servers = &layout.servers;
-    let takes = |it: &ServerNumber| !servers[*it].is_spared && servers[*it].stays_within(percent, 0);
+    let takes = |it: &ServerNumber| !servers[*it].is_impaired && servers[*it].stays_within(percent, 0);
     let takers = Vec::from_iter(servers.takers().filter(takes));
     let members = BTreeSet::from_iter(servers.all().filter(|it| !servers[*it].is_absent()));
     let mut pass = Pass {
@@ -111,6 +111,8 @@ impl Pass {
             let fits = |to: &ServerNumber| {
                 servers.keeps_racks_apart(&entry.replicas, from, *to)
                     && servers[*to].stays_within(self.percent, entry.bytes)
+                    && !(servers[*to].is_spared
+                        && entry.replicas.iter().all(|it| *it == from || servers[*it].is_spared))
             };
             self.takers.iter().copied().take_while(is_emptier).find(fits).map(|to| Step { from, to })
         });

@@ -24,6 +24,9 @@ pub(super) struct Server {
     pub(super) is_drained: bool,
     /// Whether it should lead nothing at the moment.
     pub(super) is_spared: bool,
+    /// Whether it is spared for a reason that passes. Until then, it gets no replicas for evenness either.
+    pub(super) is_impaired: bool,
+    pub(super) lacks_kafka_listener: bool,
     pub(super) disk: Disk,
     /// Its load from all streams.
     pub(super) load: Load,
@@ -78,6 +81,8 @@ impl Servers {
             is_fenced: broker.fenced,
             is_drained: broker.drained,
             is_spared: brokers.is_spared(id),
+            is_impaired: brokers.is_impaired(id),
+            lacks_kafka_listener: brokers.lacks_kafka_listener(id),
             disk: broker.disk,
             load: broker.load,
             in_stream: Load::default(),

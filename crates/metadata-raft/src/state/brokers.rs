@@ -3,10 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::num::NonZero;
+use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_types::{BrokerId, BrokerIncarnation, HostPort};
 
+use super::{AgreedSettings, IN_SYNC_MIN_SETTING, KAFKA_LISTENER_SETTING, RankedSettings, in_sync_min_of_rank};
 use crate::command::BrokerLife;
 use crate::node_id::RaftId;
 use crate::state::replica_index::ReplicaIndex;
@@ -57,12 +59,19 @@ pub struct Broker {
     pub load: Load,
     /// What is known about its disk.
     pub disk: Disk,
+    /// How it is configured. `None` until it has declared that.
+    pub settings: Option<Arc<RankedSettings>>,
 }
 
 impl Broker {
     /// Whether a replica may move to it now.
     pub fn takes_replicas(&self) -> bool {
         !self.fenced && !self.drained && self.disk.takes_replicas()
+    }
+
+    /// `None` until it has declared its settings.
+    fn has_kafka_listener(&self) -> Option<bool> {
+        self.settings.as_ref()?.get(KAFKA_LISTENER_SETTING).map(|rank| *rank > 0)
     }
 }
 
@@ -73,6 +82,7 @@ impl Broker {
 pub struct Brokers {
     by_id: BTreeMap<BrokerId, Broker>,
     pub(crate) replicas: ReplicaIndex,
+    pub(crate) agreed_settings: Option<Arc<AgreedSettings>>,
 }
 
 impl Brokers {
@@ -103,6 +113,24 @@ impl Brokers {
 
     /// Whether the broker should lead only partitions that no other broker can lead.
     pub(crate) fn is_spared(&self, id: &BrokerId) -> bool {
+        self.is_impaired(id) || self.lacks_kafka_listener(id)
+    }
+
+    /// Whether most brokers have a Kafka listener and this one has none. Kafka's clients cannot reach what it leads.
+    pub fn lacks_kafka_listener(&self, id: &BrokerId) -> bool {
+        let listening = || self.by_id.values().filter(|broker| broker.has_kafka_listener() == Some(true)).count();
+        self.get(id).and_then(Broker::has_kafka_listener) == Some(false) && 2 * listening() > self.by_id.len()
+    }
+
+    /// The fewest in-sync replicas that may commit under this leader, unless the stream sets a number. `None` = a
+    /// majority.
+    pub(crate) fn in_sync_min_under(&self, leader: &Broker) -> Option<u32> {
+        let agreed = self.agreed_settings.as_ref().and_then(|agreed| agreed.rank_of(IN_SYNC_MIN_SETTING));
+        agreed.map_or(leader.in_sync_min.map(Into::into), in_sync_min_of_rank)
+    }
+
+    /// Whether the broker is in maintenance, stops, or has a slow disk.
+    pub(crate) fn is_impaired(&self, id: &BrokerId) -> bool {
         self.get(id).is_some_and(|broker| {
             broker.is_in_maintenance || broker.is_stopping || broker.disk.speed != DiskSpeed::Normal
         })

@@ -7,6 +7,7 @@ use liftbridge_types::{
     ArchivePointer, BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionEpoch, Timestamp, minimum_in_sync,
 };
 
+use super::Tombstones;
 use crate::state::PartitionArchive;
 
 /// The first and the latest time of a repeated change.
@@ -82,6 +83,8 @@ pub struct Partition {
     /// The end of a loss whose wait has ended without a complete replica. No later leader uses an offset before it.
     /// Zero once a follower has caught up, because the logs then reach that far themselves.
     pub given_up_end: Offset,
+    /// Which tombstones may be removed. `None` = none.
+    pub tombstones: Option<Arc<Tombstones>>,
 }
 
 impl Partition {
@@ -95,6 +98,11 @@ impl Partition {
     /// The end of the lost records that the partition waits for, or zero.
     pub fn lost_end(&self) -> Offset {
         self.loss.as_ref().map_or(Offset::ZERO, |loss| loss.offsets.end)
+    }
+
+    /// See [`Tombstones::removable_end`].
+    pub fn tombstones_end(&self) -> Offset {
+        self.tombstones.as_ref().map_or(Offset::ZERO, |tombstones| tombstones.removable_end)
     }
 
     /// Replicas keep nothing before this offset.

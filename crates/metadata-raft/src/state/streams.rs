@@ -76,6 +76,17 @@ fn position(id: PartitionId) -> usize {
     usize::try_from(id.get()).unwrap_or(usize::MAX)
 }
 
+/// All streams, and the settings for those that have none of their own, as of one index.
+#[derive(Clone, Debug)]
+pub struct AgreedStreams {
+    /// The index.
+    pub index: crate::log_index::LogIndex,
+    /// The streams, by name.
+    pub streams: Vec<Arc<Stream>>,
+    /// See [`ClusterState::agreed_settings`](crate::ClusterState::agreed_settings).
+    pub settings: Option<Arc<super::AgreedSettings>>,
+}
+
 /// Every stream, by name.
 ///
 /// Events and readers share a stream instead of copying it. Changing a shared stream copies that one stream.

@@ -32,6 +32,10 @@ struct Noticed {
 impl ClockWarning {
     /// Notes it and warns if the newest message of a partition has a time ahead of this server's clock.
     pub(crate) fn compare(&self, log: &mut CommitLog, clock: &dyn Clock, route: &PartitionRoute) {
+        // The log would date its messages by this clock.
+        if !clock.is_confirmed() {
+            return;
+        }
         let now = clock.now();
         let Some(newest) = log.note_time_ahead(now) else { return };
         if self.note(newest, clock) {

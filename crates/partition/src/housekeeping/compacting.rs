@@ -23,7 +23,13 @@ impl LogMaintenance<'_> {
     /// A follower learns producers and message ids from the batches of this log. So the pass leaves the messages whose
     /// ids still count, and the headers of the batches that producers may repeat.
     fn begin_compaction(&mut self, high_watermark: Offset) -> Result<Option<Compaction>, AppendError> {
-        let (open, now) = (&mut self.replica.open, self.partition.context.server.clock.now());
+        let clock = &self.partition.context.server.clock;
+        if !clock.is_confirmed() {
+            return Ok(None);
+        }
+        let now = clock.now();
+        let open = &mut self.replica.open;
+        open.log.allow_removing_tombstones(self.tombstones_end);
         let mut compaction = open.log.begin_compaction(now, high_watermark);
         let mut needed_stamps = Vec::new();
         if compaction.is_some() && open.producers.may_have_any() {
@@ -58,6 +64,9 @@ impl LogMaintenance<'_> {
         let metrics = &self.partition.context.server.metrics;
         metrics.compacted_messages.increment(totals.records - before.records);
         metrics.compacted_bytes.increment(totals.bytes - before.bytes);
+        if let Some(lag) = self.settings.compact_lag_max.filter(|_| totals.records > before.records) {
+            self.partition.context.server.settler.erase_within(lag);
+        }
         match taken {
             Ok(true) => match go_on {
                 // An error means that the compactor thread is gone, and the pass with it.

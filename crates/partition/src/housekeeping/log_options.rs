@@ -1,6 +1,8 @@
 //! The options of a partition's log, as the settings of its stream define them.
 
-use liftbridge_commitlog::{CompactionOptions, LogOptions, RetentionLimits};
+use std::sync::atomic::Ordering;
+
+use liftbridge_commitlog::{CompactionOptions, LimitRule, LogOptions, RemovalRules, RetentionLimits};
 use liftbridge_types::{StreamSettings, TopicConfigs};
 
 use crate::server_resources::ServerResources;
@@ -29,6 +31,20 @@ impl ServerResources {
             encryption: settings.encryption,
             ..self.log_options
         }
+    }
+
+    /// What the limits of these settings mean.
+    pub(crate) fn removal_rules(&self, settings: &StreamSettings) -> RemovalRules {
+        let rule = |config| match settings.topic_configs.get::<String>(config).as_deref() {
+            Some(TopicConfigs::AT_MOST) => LimitRule::AtMost,
+            Some(TopicConfigs::AT_LEAST) => LimitRule::AtLeast,
+            _ => LimitRule::WholeSegments,
+        };
+        let mut rules = RemovalRules::default();
+        rules.bytes = rule(TopicConfigs::BYTES_RULE);
+        rules.messages = rule(TopicConfigs::MESSAGES_RULE);
+        rules.punches_holes = self.punches_holes.load(Ordering::Relaxed);
+        rules
     }
 }
 

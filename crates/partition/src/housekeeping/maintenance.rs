@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_commitlog::{AppendError, SyncPolicy};
+use liftbridge_commitlog::{AppendError, Cleaning, SyncPolicy, Timestamp};
 use liftbridge_types::{Offset, StreamSettings};
 
 use crate::housekeeping::begin_at::unless_short;
@@ -24,6 +24,8 @@ pub(crate) struct LogMaintenance<'a> {
     pub(super) partition: &'a Arc<Partition>,
     pub(super) replica: &'a mut Replica,
     pub(super) settings: &'a StreamSettings,
+    /// Compaction may remove the tombstones before this offset.
+    pub(super) tombstones_end: Offset,
     schedule: &'a mut Schedule,
 }
 
@@ -31,7 +33,8 @@ impl<'a> LogMaintenance<'a> {
     /// The work on this partition's log; `None` if the log is not open.
     pub(crate) fn new(partition: &'a Arc<Partition>, core: &'a mut Core) -> Option<Self> {
         let Core { state: State::Open(replica), metadata, schedule, .. } = core else { return None };
-        Some(Self { partition, replica, settings: &metadata.settings, schedule })
+        let tombstones_end = metadata.assignment.tombstones_end;
+        Some(Self { partition, replica, settings: &metadata.settings, tombstones_end, schedule })
     }
 
     /// Does and schedules the work that an append makes necessary.
@@ -123,15 +126,24 @@ impl<'a> LogMaintenance<'a> {
         unless_short(self.replica.open.save_producers(high_watermark))?;
         let log = &mut self.replica.open.log;
         context.compare_clock(log);
+        log.set_removal_rules(context.server.removal_rules(self.settings));
+        let clock = &context.server.clock;
+        let mut cleaning = Cleaning::new(clock.is_confirmed().then(|| clock.now()), high_watermark);
+        cleaning.needs_room = !context.server.has_room();
         // Remove records that an earlier trim could not remove.
         let trimmed = log.trim(trimmed_to, high_watermark);
-        let cleaned = trimmed.and_then(|()| log.clean(context.server.clock.now(), high_watermark));
+        let cleaned = trimmed.and_then(|()| log.clean_as(cleaning));
         let cleaned = cleaned.and_then(|_| {
             if !self.settings.leaves_local_disks() {
                 return Ok(());
             }
             let archived_end = context.published_state.archived_end().min(high_watermark);
-            let end = removable_end(&log.view().segments(), archived_end, self.settings, context.server.clock.now());
+            let end = removable_end(
+                &log.view().segments(),
+                archived_end,
+                self.settings,
+                cleaning.now.unwrap_or(Timestamp::MIN),
+            );
             log.trim(end, high_watermark)
         });
         self.replica.follow_log_start();
@@ -144,7 +156,8 @@ impl<'a> LogMaintenance<'a> {
         };
         self.tolerate_shortage(cleaned.and(recorded))?;
         self.maybe_compact()?;
-        if self.settings.is_cleaned_by_time() {
+        // A full disk takes no append that would schedule the next one.
+        if self.settings.is_cleaned_by_time() || cleaning.needs_room || cleaning.now.is_none() {
             self.plan_cleaning();
         }
         Ok(())

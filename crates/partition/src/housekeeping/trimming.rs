@@ -16,6 +16,7 @@ impl LogMaintenance<'_> {
         tracing::info!(stream = %route.stream, partition = %route.partition, %start,
             "the local files begin at this offset from now on");
         let open = &mut self.replica.open;
+        open.log.set_removal_rules(self.partition.context.server.removal_rules(self.settings));
         let trimmed = begin_at(&mut open.log, (&mut open.producers, &mut open.damaged), start);
         self.replica.open.parked = false;
         self.replica.follow_log_start();

@@ -81,6 +81,8 @@ type TellRefusal = Box<dyn Fn(Option<&Owner>) + Send + Sync>;
 /// The states that are in memory.
 pub(crate) struct ProducerMemory {
     pub(crate) limits: ProducerLimits,
+    /// It replaces the time in `limits` when the cluster agrees on another one.
+    pub(crate) expire_after: parking_lot::RwLock<Duration>,
     pub(crate) salt: u64,
     used: Arc<Used>,
     states: Mutex<Vec<Weak<HeldProducers>>>,
@@ -113,7 +115,15 @@ pub(crate) struct HeldProducers {
 impl ProducerMemory {
     pub(crate) fn new(limits: ProducerLimits) -> Self {
         let (salt, states) = (RandomState::new().hash_one(()), Mutex::default());
-        Self { limits, salt, used: Arc::default(), states, search: Mutex::default(), tell_refusal: OnceLock::new() }
+        Self {
+            expire_after: limits.expire_after.into(),
+            limits,
+            salt,
+            used: Arc::default(),
+            states,
+            search: Mutex::default(),
+            tell_refusal: OnceLock::new(),
+        }
     }
 
     /// Begins to count a state.

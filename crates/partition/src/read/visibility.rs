@@ -95,7 +95,7 @@ pub(crate) struct Visibility<'a> {
 
 /// Tombstones from this offset on are delivered even if their time has ended, because a reader may get an older record
 /// of their keys. The settings do not count: they can change between a value and its tombstone.
-pub(super) fn tombstones_from(state: &PublishedState, view: &LogView) -> Offset {
+pub(crate) fn tombstones_from(state: &PublishedState, view: &LogView) -> Offset {
     // Compaction has compared only the local files. Readers get the archive's copy of the records before those files,
     // and of damaged ones.
     let reads_archive = state.archived().is_some_and(|pointer| {

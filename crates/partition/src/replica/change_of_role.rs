@@ -28,6 +28,17 @@ impl Turn<'_> {
             return;
         }
         let has_stayed = joined(&before, broker) == joined(&self.core.metadata.assignment, broker);
+        self.context.published_state.show_tombstones_end(self.core.metadata.assignment.tombstones_end);
+        let has_end_fallen = self.core.metadata.assignment.tombstones_end < before.tombstones_end;
+        if !has_stayed || has_end_fallen && self.core.has_missed_tombstones {
+            self.look_for_missed_tombstones();
+        }
+        if self.gives_up_stale_log() {
+            return;
+        }
+        if before.tombstones_end < self.core.metadata.assignment.tombstones_end {
+            self.plan_cleaning();
+        }
         let role = self.core.metadata.role_of(broker);
         self.open_under_another();
         self.hand_on_again();

@@ -140,6 +140,10 @@ impl Following<'_> {
                         self.begin_spans(start, traces);
                     }
                 }
+                FollowerEffect::Truncate { end } if end < self.open.context.published_state.tombstones_end() => {
+                    let reason = "it may have values whose tombstones are removed".to_owned();
+                    return Err(LogFailed { reason, until: Until::NewLog });
+                }
                 FollowerEffect::Truncate { end } => {
                     let route = &self.open.context.route;
                     tracing::info!(stream = %route.stream, partition = %route.partition, %end,
@@ -168,6 +172,10 @@ impl Following<'_> {
                 }
                 FollowerEffect::Send { to, message } => self.open.context.send(&to, message),
                 FollowerEffect::Fail(fault) => return Err(self.dispute(self.follower.leader(), &fault)),
+                FollowerEffect::BeginAnew => {
+                    let reason = "an unclean election may have given up messages of its log".to_owned();
+                    return Err(LogFailed { reason, until: Until::NewLog });
+                }
             }
         }
         Ok(())
@@ -205,8 +213,11 @@ impl Following<'_> {
             true => format!(
                 "at offsets {cut} to {last}, below the high watermark {high_watermark}. This replica keeps these \
                  messages, and may have the only copy. Save them with `liftbridge-admin log export {} --from \
-                 offset:{cut}`",
-                context.place()
+                 offset:{cut}`. Then give them up with `liftbridge-admin partitions discard {} {} {}`",
+                context.place(),
+                context.route.stream,
+                context.route.partition,
+                context.broker_id
             ),
             false => format!(
                 "below the high watermark {high_watermark}, and gives those offsets out again. This replica has \

@@ -42,7 +42,14 @@ impl PartitionHost {
         };
         context.published_state.show_replicated(metadata.is_replicated());
         context.published_state.show_archived(spec.archived);
-        let core = Core { state: State::Paused, metadata, found_end: None, schedule: Schedule::default() };
+        context.published_state.show_tombstones_end(metadata.assignment.tombstones_end);
+        let core = Core {
+            state: State::Paused,
+            metadata,
+            found_end: None,
+            has_missed_tombstones: false,
+            schedule: Schedule::default(),
+        };
         let partition = Arc::new(Partition {
             host: Arc::clone(self),
             context,

@@ -14,6 +14,8 @@ pub(crate) enum Until {
     MasterKeys,
     /// Until a broker other than this one leads. This one lacks records that are committed here.
     AnotherLeads(BrokerId),
+    /// The log may have committed records that the leader lacks. It is kept as a copy, and the replica begins anew.
+    NewLog,
 }
 
 /// The log cannot be written any more, or must not be.

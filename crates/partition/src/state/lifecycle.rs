@@ -79,10 +79,16 @@ impl Turn<'_> {
                     self.context.published_state.show_open(&mut replica.open.log, replica.role.high_watermark());
                 }
                 replica.open.show_damage();
+                let is_first_opening = self.core.found_end.is_none();
                 self.core.found_end.get_or_insert_with(|| replica.open.log.log_end());
                 self.core.state = State::Open(Box::new(replica));
-                self.enter_role();
-                self.plan_cleaning();
+                if is_first_opening {
+                    self.look_for_missed_tombstones();
+                }
+                if !self.gives_up_stale_log() {
+                    self.enter_role();
+                    self.plan_cleaning();
+                }
             }
             Err(NotOpened::Passing(reason)) => self.open_later(reason),
             Err(NotOpened::Locked(reason)) => self.become_offline(LogFailed { reason, until: Until::MasterKeys }),
@@ -180,11 +186,17 @@ impl Turn<'_> {
         let assigned = Event::Assigned(Box::new(self.core.metadata.assignment_as_set()));
         if let State::Open(replica) = &mut self.core.state {
             replica.open.log.set_options(options);
+            replica.open.log.set_removal_rules(self.context.server.removal_rules(&self.core.metadata.settings));
             replica.open.producers.set_window(self.core.metadata.settings.duplicate_window);
             replica.step_leader(assigned);
         }
         self.begin_idling();
         self.plan_cleaning();
+        // An operator who shortens the retention on a full disk waits for the room.
+        if !self.context.server.has_room() {
+            self.catch_up_paused();
+            self.clean_now();
+        }
     }
 }
 

@@ -36,7 +36,8 @@ const IDLE_INTERVAL_DIVISOR: u64 = 128;
 #[derive(Debug)]
 pub(crate) struct LogProducers {
     context: Arc<PartitionContext>,
-    lifetimes: Lifetimes,
+    /// The stream's window for ids.
+    window: Duration,
     /// A user has had the messages before this offset removed, so their ids do not count.
     ids_start: Offset,
     /// The offset before which the file holds. `None` = there is no file, and so no producer and no id.
@@ -62,7 +63,7 @@ impl LogProducers {
         let file_end = unless_unreadable(log.producers_end(), Some(Offset::ZERO))?;
         Ok(Self {
             context: Arc::clone(context),
-            lifetimes: Lifetimes { producers: context.server.producers.limits.expire_after, ids: window },
+            window,
             ids_start: Offset::ZERO,
             file_end: file_end.or(log.expects_producers().then_some(Offset::ZERO)),
             may_lack_file: false,
@@ -77,11 +78,15 @@ impl LogProducers {
 
     /// The stream's window for ids.
     pub(crate) fn window(&self) -> Duration {
-        self.lifetimes.ids
+        self.window
+    }
+
+    fn lifetimes(&self) -> Lifetimes {
+        Lifetimes { producers: *self.context.server.producers.expire_after.read(), ids: self.window }
     }
 
     pub(crate) fn set_window(&mut self, window: Duration) {
-        self.lifetimes.ids = window;
+        self.window = window;
         self.loaded.iter().for_each(|held| held.set_window(window));
     }
 
@@ -126,7 +131,7 @@ impl LogProducers {
         let server = Arc::clone(&self.context.server);
         let (start, mut state) = self.read_file(log)?;
         state.truncate(log.log_end());
-        let held = server.producers.hold(state, self.lifetimes.ids);
+        let held = server.producers.hold(state, self.window);
         let mut reader = log.view().reader(start);
         let mut first_time = None;
         (self.unread, self.unsaved_bytes) = (Damage::default(), 0);
@@ -186,7 +191,7 @@ impl LogProducers {
         let Ok(Some(batch)) = batch.part(&(start..Offset::MAX)) else { return };
         let opened = batch.header().has_message_ids.then(|| batch.open().ok()).flatten();
         let ids = opened.as_ref().map(hashed_ids).unwrap_or_default();
-        held.with(|state| state.apply(&stored_batch(batch.header(), batch.role(), &ids), self.lifetimes));
+        held.with(|state| state.apply(&stored_batch(batch.header(), batch.role(), &ids), self.lifetimes()));
         self.unsaved_bytes += batch.bytes().len() as u64;
     }
 
@@ -225,7 +230,7 @@ impl LogProducers {
     pub(crate) fn on_appended(&mut self, batch: &StoredBatch<'_>, bytes: usize) {
         self.unsaved_bytes += bytes as u64;
         if let Some(held) = &self.loaded {
-            held.with(|state| state.apply(batch, self.lifetimes));
+            held.with(|state| state.apply(batch, self.lifetimes()));
             self.context.server.producers.make_room(self.context.server.now());
         }
     }
@@ -287,7 +292,7 @@ impl LogProducers {
         let memory = &self.context.server.producers;
         let Some(mut state) = Producers::decode(bytes, log.log_end(), memory.salt) else { return Ok(()) };
         state.ids.forget_before(self.ids_start);
-        (self.loaded, self.unread) = (Some(memory.hold(state, self.lifetimes.ids)), Damage::default());
+        (self.loaded, self.unread) = (Some(memory.hold(state, self.window)), Damage::default());
         self.write_or_remove(log, log.log_end())
     }
 

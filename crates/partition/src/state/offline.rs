@@ -66,8 +66,12 @@ impl Turn<'_> {
             return;
         }
         let LogFailed { reason, until } = failure.into();
+        if until == Until::NewLog && self.may_begin_anew() {
+            return self.begin_anew(&reason);
+        }
         let end = match &until {
             Until::Restart => "the server restarts",
+            Until::NewLog => "the cluster no longer counts on this replica",
             Until::Resources => "there is room for its files",
             Until::MasterKeys => "its master key is there",
             Until::AnotherLeads(_) => "another one leads",

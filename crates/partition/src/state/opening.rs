@@ -119,6 +119,7 @@ impl LogOpening<'_> {
         }
         self.log_recovery(&report);
         log.claim_only_committed();
+        log.set_removal_rules(server.removal_rules(&self.metadata.settings));
         context.compare_clock(&mut log);
         // This replica keeps whatever recovery kept. Records on the medium may count as committed.
         if log.durable_end() < log.log_end() {

@@ -16,6 +16,8 @@ pub(crate) struct Core {
     pub(crate) metadata: PartitionMetadata,
     /// Where the log ended when this process first opened it.
     pub(crate) found_end: Option<Offset>,
+    /// Whether the log was found to end before tombstones that other replicas may have removed.
+    pub(crate) has_missed_tombstones: bool,
     pub(crate) schedule: Schedule,
 }
 

@@ -86,6 +86,7 @@ struct Shown {
     empty_end: Range<Offset>,
     /// The offsets whose messages no reader gets.
     hidden: Vec<Range<Offset>>,
+    tombstones_end: Offset,
     /// The size of the log when it was last closed.
     closed_bytes: u64,
     /// The offsets that are known to be unreadable. Kept while the log is closed.
@@ -116,6 +117,7 @@ impl PublishedState {
             archived: None,
             empty_end: Range::default(),
             hidden: Vec::new(),
+            tombstones_end: Offset::ZERO,
             closed_bytes: 0,
             damage: Damage::default(),
         };
@@ -185,6 +187,15 @@ impl PublishedState {
 
     pub(crate) fn show_empty_end(&self, offsets: Range<Offset>) {
         self.shown.lock().empty_end = offsets;
+    }
+
+    /// Compaction may have removed the tombstones before this offset.
+    pub fn tombstones_end(&self) -> Offset {
+        self.shown.lock().tombstones_end
+    }
+
+    pub(crate) fn show_tombstones_end(&self, end: Offset) {
+        self.shown.lock().tombstones_end = end;
     }
 
     /// See [`Self::set_hidden`].

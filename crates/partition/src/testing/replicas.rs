@@ -84,6 +84,7 @@ impl Replicas {
             unclean_epoch: None,
             lost_end: Offset::ZERO,
             given_up_end: Offset::ZERO,
+            tombstones_end: Offset::ZERO,
         };
         let mut replicas = Self {
             volumes: Vec::new(),

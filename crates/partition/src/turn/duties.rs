@@ -74,6 +74,11 @@ impl Turn<'_> {
             return;
         }
         self.core.schedule.clean_due = None;
+        self.clean_now();
+    }
+
+    /// Removes what retention and truncation allow, and has the rest compacted.
+    pub(crate) fn clean_now(&mut self) {
         let trimmed_to = self.core.metadata.assignment.trimmed_to;
         self.maintain(|log| log.clean(trimmed_to));
     }
@@ -111,7 +116,7 @@ impl Turn<'_> {
         let has_copies_in_journal = replica.open.has_journaled && replica.open.log.log_start() < start;
         self.maintain(|log| log.trim(start));
         if has_copies_in_journal {
-            self.context.server.settler.erase_after_trim();
+            self.context.server.settler.erase_within(Duration::ZERO);
         }
         true
     }

@@ -96,6 +96,8 @@ pub(crate) enum Command {
     DiskFull,
     /// Remove the archived records before this offset.
     ShedArchived(Offset),
+    /// Delete the log if it is offline because the leader lacks its messages, and answer whether it was.
+    DiscardDiverged(oneshot::Sender<bool>),
     /// Give a view of the log, and open it for that if it is paused. The sender is dropped unused if that fails.
     View(oneshot::Sender<LogView>),
     /// Refuse publishes, or accept them again.

@@ -33,6 +33,7 @@ impl Publishes {
                 Command::CatchUp
                 | Command::DiskFull
                 | Command::ShedArchived(_)
+                | Command::DiscardDiverged(_)
                 | Command::View(_)
                 | Command::SetReadonly(_)
                 | Command::Settings(_)

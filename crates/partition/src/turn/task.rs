@@ -178,6 +178,7 @@ impl<'a> Turn<'a> {
             Command::CatchUp => self.catch_up_paused(),
             Command::DiskFull => self.expect_no_room(),
             Command::ShedArchived(end) => self.shed_archived(end),
+            Command::DiscardDiverged(reply) => reply.send(self.discard_diverged_log()).unwrap_or_default(),
             Command::View(reply) => self.answer_view(reply),
             Command::SetReadonly(readonly) => self.apply_readonly(readonly),
             Command::Settings(settings) => self.apply_settings(*settings),

@@ -15,7 +15,7 @@ use crate::turn::{Abandoned, AfterTurn, Job, Workers};
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(10);
 /// Messages that retention or compaction has removed stay in the ring's files for about this long at most.
 const ERASE_INTERVAL: Duration = Duration::from_hours(1);
-const ERASE_DELAY_AFTER_TRIM: Duration = Duration::from_mins(1);
+const ERASE_TIME_MIN: Duration = Duration::from_mins(1);
 
 #[derive(Debug)]
 pub(crate) struct Settler {
@@ -90,9 +90,10 @@ impl Settler {
         self.run_soon();
     }
 
-    /// The same for messages before a log's new start. Some clients move that every few seconds.
-    pub(crate) fn erase_after_trim(&self) {
-        let latest = self.job.clock.elapsed() + ERASE_DELAY_AFTER_TRIM;
+    /// The same within this time, or a minute if that is longer. Some logs delete messages every few seconds.
+    pub(crate) fn erase_within(&self, time: Duration) {
+        // The other half is for the work.
+        let latest = self.job.clock.elapsed().saturating_add(time.max(ERASE_TIME_MIN) / 2);
         let mut plan = self.job.plan.lock();
         plan.erase_at = plan.erase_at.map(|at| at.min(latest));
     }

@@ -328,6 +328,27 @@ fn after_an_unclean_election_a_follower_cuts_committed_offsets_only_if_it_cannot
     assert!(!cut(None, 3));
 }
 
+#[test]
+fn after_an_unclean_election_a_follower_keeps_the_records_above_its_high_watermark() {
+    let cut = |unclean_epoch: Option<u64>| {
+        let (follower, _) = Fixture::of(&[(10, 0)], 6, 3);
+        let mut follower = Fixture(follower.0.after_unclean_election(unclean_epoch.map(LeaderEpoch::new)));
+        let effects = follower.hear(Body::EpochEnd { asked: tail(Some(10), 6), answer: tail(Some(10), 3) });
+        effects.contains(&FollowerEffect::Truncate { end: offset(3) })
+    };
+    assert!(!cut(Some(30)), "they may have been committed and acknowledged");
+    assert!(cut(Some(10)), "a clean election came after them");
+    assert!(cut(None));
+}
+
+#[test]
+fn after_an_unclean_election_the_leaders_retention_does_not_empty_a_log() {
+    let (follower, _) = Fixture::of(&[(10, 0)], 6, 6);
+    let mut follower = Fixture(follower.0.after_unclean_election(Some(LeaderEpoch::new(30))));
+    let reset = Body::Reset { asked: tail(Some(10), 6), start: offset(9), archived_end: Offset::ZERO };
+    assert_eq!(follower.hear(reset), [FollowerEffect::BeginAnew]);
+}
+
 fn full(epoch: Option<u64>, end: u64, durable_end: u64) -> FollowerEffect {
     let (incarnation, durable_end) = (BrokerIncarnation::new(5), offset(durable_end));
     let damaged = Damage::default();

@@ -344,7 +344,9 @@ impl Leader {
     fn has_committed_more(&self, log: &FollowerLog) -> bool {
         let own = self.tail_at(self.high_watermark().max(self.began_at));
         let is_whole = log.tail.epoch.is_some() && log.damaged.is_empty();
-        is_whole && log.high_watermark > own.end && has_more(log.tail, own)
+        // If this log is emptied, it may have had other records since an unclean election. Readers have seen those.
+        let may_differ = own.begins_anew() && self.replicas.assignment().unclean_epoch > log.tail.epoch;
+        is_whole && !may_differ && log.high_watermark > own.end && has_more(log.tail, own)
     }
 
     /// The tail of the part of this log that lies before `end`.

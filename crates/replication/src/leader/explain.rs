@@ -261,6 +261,7 @@ mod tests {
             unclean_epoch: None,
             lost_end: Offset::ZERO,
             given_up_end: Offset::ZERO,
+            tombstones_end: Offset::ZERO,
         };
         Leader::new(life(&"a"), assignment, LogState::empty(), LeaderOptions::default(), Duration::ZERO)
     }

@@ -64,6 +64,7 @@ impl Fixture {
             unclean_epoch: None,
             lost_end: Offset::ZERO,
             given_up_end: Offset::ZERO,
+            tombstones_end: Offset::ZERO,
         };
         let options = LeaderOptions { lag_max: LAG_MAX, window_bytes: 1000, ..LeaderOptions::default() };
         let leader = Leader::new(life("a", 1), assignment, log, options, Duration::ZERO);

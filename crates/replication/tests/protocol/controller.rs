@@ -44,6 +44,7 @@ impl Controller {
             unclean_epoch: None,
             lost_end: Offset::ZERO,
             given_up_end: Offset::ZERO,
+            tombstones_end: Offset::ZERO,
         };
         Self { index: 2, fenced: vec![false; brokers], versions: vec![first] }
     }

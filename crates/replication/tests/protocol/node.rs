@@ -371,6 +371,7 @@ impl Node {
                 FollowerEffect::AdvanceHighWatermark { end } => self.show_watermark(end.get(), around),
                 FollowerEffect::Send { to, message } => around.out.messages.push((number(&to), message)),
                 FollowerEffect::Fail(fault) => panic!("n{} cannot go on: {fault:?}", self.broker),
+                FollowerEffect::BeginAnew => panic!("n{} gives up its log without an unclean election", self.broker),
             }
         }
     }

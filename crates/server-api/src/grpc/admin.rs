@@ -1,7 +1,7 @@
 //! Service `liftbridge.v1.Admin`, the calls for administrators. Each call is checked and then passed to the broker.
 
 use liftbridge_auth::{Action, Resource};
-use liftbridge_broker::{ElectLeader, GroupPartition, PreferLeader, RemoveMember};
+use liftbridge_broker::{DiscardCopies, ElectLeader, GroupPartition, PreferLeader, RemoveMember};
 use liftbridge_gate::{Caller, Need};
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::admin_server::Admin;
@@ -102,6 +102,13 @@ impl Admin for ApiService {
         request: Request<v1::TrimPartitionRequest>,
     ) -> Result<Response<v1::TrimPartitionResponse>, Status> {
         unary!(self.on_trim_partition(request) as "TrimPartition")
+    }
+
+    async fn discard_copies(
+        &self,
+        request: Request<v1::DiscardCopiesRequest>,
+    ) -> Result<Response<v1::DiscardCopiesResponse>, Status> {
+        unary!(self.on_discard_copies(request) as "DiscardCopies")
     }
 
     async fn prefer_leader(
@@ -268,6 +275,17 @@ impl ApiService {
             caller.change(trim, |it| self.broker.admin().trim_partition(it)).await.map_err(status::refused)?;
         let log_start = changed.map_err(|error| status::trim_partition(&error))?;
         Ok(v1::TrimPartitionResponse { log_start: log_start.get() })
+    }
+
+    async fn on_discard_copies(
+        &self,
+        Call { caller, request }: Call<v1::DiscardCopiesRequest>,
+    ) -> Result<v1::DiscardCopiesResponse, Status> {
+        let v1::DiscardCopiesRequest { stream, partition, server } = request.into_inner();
+        let discard = DiscardCopies { stream, partition, server };
+        let changed =
+            caller.change(discard, |it| self.broker.admin().discard_copies(it)).await.map_err(status::refused)?;
+        Ok(v1::DiscardCopiesResponse { count: changed.map_err(|error| status::of(&error))? })
     }
 
     async fn on_prefer_leader(

@@ -29,6 +29,16 @@ pub(super) struct Guard {
     upkeep: JoinSet<()>,
 }
 
+/// The clock by which audit files expire.
+#[derive(Debug)]
+struct ClusterTime(Broker);
+
+impl liftbridge_audit::ConfirmedTime for ClusterTime {
+    fn confirmed_time(&self) -> Option<std::time::SystemTime> {
+        self.0.confirmed_time().map(Into::into)
+    }
+}
+
 impl Guard {
     /// Reads the files of users and rules. A mistake in one of them ends the start.
     pub(super) fn open(config: &Config) -> Result<Self, StartError> {
@@ -56,6 +66,7 @@ impl Guard {
     /// Starts the audit log, and lets the gate decide by the broker's metadata.
     pub(super) fn attach(&mut self, config: &Config, broker: &Broker) {
         self.audit = AuditLog::start(config.access.audit.clone(), broker.id().as_str());
+        self.audit.expire_by(ClusterTime(broker.clone()));
         self.gate.attach(broker, self.audit.clone());
         let is_exposed =
             config.clustering.peers.as_ref().is_some_and(|it| it.tls.is_none() && !is_loopback(&it.bind.host));

@@ -164,6 +164,7 @@ impl Cluster {
             log: Some(log),
             retention: RetentionLimits { messages: self.kept_messages, ..RetentionLimits::default() },
             is_compacted: false,
+            needs_compacting: false,
             is_encrypted: false,
             rewraps: false,
             damaged,

@@ -1,5 +1,7 @@
 //! Reads, compares and applies changes of a stream's settings.
 
+use std::time::Duration;
+
 use super::definition::{Mirror, SettingDefinition, Storage};
 use super::kind::{InvalidSettingValue, SettingKind};
 use super::lookup::fields;
@@ -46,6 +48,12 @@ impl SettingChanges {
         match &setting.storage {
             // Every commit needs one replica, so 0 can only mean the default.
             _ if setting.kind == SettingKind::Replicas && value == Value::Number(0) => self.reset(setting),
+            // As with every other limit, 0 lifts it. Kafka's 0 would remove tombstones at once.
+            _ if setting.kafka_config == Some(TopicConfigs::DELETE_RETENTION)
+                && value == Value::Duration(Duration::ZERO) =>
+            {
+                self.reset(setting);
+            }
             Storage::Field(field) => (field.set)(&mut self.set, Some(value)),
             Storage::KafkaConfig { .. } => self.set_config(setting, &setting.kind.print_config(value)),
         }

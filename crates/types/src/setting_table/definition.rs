@@ -3,6 +3,7 @@
 use super::kind::{InvalidSettingValue, SettingKind};
 use super::value::Value;
 use crate::stream_settings::{SettingOverrides, StreamSetting, StreamSettings};
+use crate::topic_configs::TopicConfigs;
 
 /// One row of the table of stream settings.
 #[derive(Debug)]
@@ -71,6 +72,8 @@ pub(super) enum Shown {
     If(fn(&StreamSettings) -> bool),
     /// A value that also depends on other settings.
     Computed(fn(&StreamSettings) -> Value),
+    /// The same, but only if the stream sets it or this condition holds.
+    ComputedIf(fn(&StreamSettings) -> bool, fn(&StreamSettings) -> Value),
 }
 
 impl SettingDefinition {
@@ -118,6 +121,22 @@ impl SettingDefinition {
         match &self.storage {
             Storage::Field(field) => (field.set)(overrides, None),
             Storage::KafkaConfig { .. } => overrides.topic_configs.retain(|name| self.kafka_config != Some(name)),
+        }
+        overrides.topic_configs.retain(|name| self.rule_config() != Some(name));
+    }
+
+    /// The topic config that says what its value means, and so goes wherever the value goes.
+    fn rule_config(&self) -> Option<&'static str> {
+        match &self.storage {
+            Storage::Field(field) if field.setting == StreamSetting::RetentionMaxBytes => {
+                Some(TopicConfigs::BYTES_RULE)
+            }
+            Storage::Field(field) if field.setting == StreamSetting::RetentionMaxMessages => {
+                Some(TopicConfigs::MESSAGES_RULE)
+            }
+            _ => {
+                (self.kafka_config == Some(TopicConfigs::DELETE_RETENTION)).then_some(TopicConfigs::REMOVES_TOMBSTONES)
+            }
         }
     }
 }

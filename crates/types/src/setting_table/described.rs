@@ -59,9 +59,11 @@ impl StreamSettings {
         let describe = |definition: &'static SettingDefinition| {
             let is_own = definition.is_in(own);
             let value = match definition.shown {
-                Shown::If(is_relevant) if !is_own && !is_relevant(&applied) => return None,
+                Shown::If(is_relevant) | Shown::ComputedIf(is_relevant, _) if !is_own && !is_relevant(&applied) => {
+                    return None;
+                }
                 Shown::Always | Shown::If(_) => applied.value_of(definition, own)?,
-                Shown::Computed(compute) => compute(&applied),
+                Shown::Computed(compute) | Shown::ComputedIf(_, compute) => compute(&applied),
             };
             Some(DescribedSetting { definition, value: definition.kind.print(value), is_own })
         };

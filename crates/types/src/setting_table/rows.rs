@@ -1,5 +1,7 @@
 //! The rows of the table of stream settings. The parent module says how to add one.
 
+use std::time::Duration;
+
 use super::definition::{Field, Mirror, SettingDefinition, SettingSection, Shown, Storage};
 use super::kind::SettingKind;
 use super::value::{FieldType, Value};
@@ -31,6 +33,21 @@ const CHECKS: &[&str] = &["off", "id", "full", "plain"];
 /// Confluent's and Redpanda's configs can set the checks, too.
 fn checks(applied: &StreamSettings) -> SchemaSettings {
     SchemaSettings::of(&applied.topic_configs)
+}
+
+fn has_delete_retention(applied: &StreamSettings) -> bool {
+    applied.compact_enabled && applied.topic_configs.delete_retention().is_some()
+}
+
+fn delete_retention(applied: &StreamSettings) -> Value {
+    let configs = &applied.topic_configs;
+    match (configs.delete_retention(), configs.duration(TopicConfigs::DELETE_RETENTION)) {
+        (Some(time), _) => Value::Duration(time.max(Duration::from_millis(1))),
+        (None, stored) => {
+            let stored = SettingKind::Duration.print(Value::Duration(stored.unwrap_or_default()));
+            Value::Text(format!("{stored} (no effect until it is set again)"))
+        }
+    }
 }
 
 /// The rows with a field come first, in the order of [`StreamSetting`].
@@ -293,5 +310,18 @@ pub(super) const SETTINGS: &[SettingDefinition] = &[
         mirror: Mirror::FollowsSource,
         storage: Storage::KafkaConfig { default: "refuse" },
         shown: Shown::Always,
+    },
+    SettingDefinition {
+        name: "delete-retention",
+        help: "How long a compacted stream keeps a tombstone after the values of its key are gone, as in 1day; \
+               0 keeps it for ever. That is the default, except for a day in topics that Kafka's clients create.",
+        section: SettingSection::General,
+        kind: SettingKind::Duration,
+        kafka_config: Some(TopicConfigs::DELETE_RETENTION),
+        // Kafka's clients could store it from this level on. It has an effect from level 23 on.
+        feature_level: 7,
+        mirror: Mirror::FollowsSource,
+        storage: Storage::KafkaConfig { default: "86400000" },
+        shown: Shown::ComputedIf(has_delete_retention, delete_retention),
     },
 ];

@@ -192,7 +192,7 @@ impl Plan {
         }
         // These may have come from the old servers' configuration.
         let used = || stream.pointers.iter().filter(|pointer| pointer.manifest.is_some());
-        let settings = node.replicas.stream_defaults.with_overrides(&definition.overrides);
+        let settings = node.replicas.defaults.applied().streams.with_overrides(&definition.overrides);
         if let Some(pointer) = used().next().filter(|pointer| pointer.is_compacted != settings.compact_enabled) {
             definition.overrides.compact_enabled.get_or_insert(pointer.is_compacted);
         }

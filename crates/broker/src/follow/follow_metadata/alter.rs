@@ -19,12 +19,12 @@ pub(super) async fn alter(
         // It may have been an ordinary stream until now.
         replicas.detach_subjects(&here);
     }
-    let settings = replicas.stream_defaults.with_overrides(overrides);
-    if settings == here.settings {
+    let settings = replicas.defaults.applied().settings_of(id, overrides);
+    if settings == here.settings && *overrides == here.overrides {
         return;
     }
     tracing::info!(stream = %here.name, ?settings, "stream has other settings");
-    let altered = Arc::new(here.with_settings(settings));
+    let altered = Arc::new(here.with_settings(overrides.clone(), settings));
     // Do this first, so that a replica that is opened from now on gets the new settings.
     replicas.streams.insert(Arc::clone(&altered));
     let begun: Vec<Completion> =
@@ -33,4 +33,13 @@ pub(super) async fn alter(
         completion.await;
     }
     replicas.subscriber_changes.tell(altered.id);
+}
+
+/// Passes other defaults on to all streams.
+pub(super) async fn alter_all(replicas: &Arc<LocalReplicas>) {
+    let mut streams = replicas.streams.all();
+    streams.sort_unstable_by_key(|stream| stream.id);
+    for stream in streams {
+        alter(replicas, &stream.name, stream.id, &stream.overrides).await;
+    }
 }

@@ -63,6 +63,28 @@ fn golden_bytes_of_a_snapshot() {
 }
 
 #[test]
+fn a_snapshot_keeps_the_agreed_settings_and_the_state_of_tombstones() {
+    use crate::{Command, DeclareSettings, HOUSEKEEPING_LEVEL, TimedEnd, Tombstones, TombstonesUpdate};
+
+    let mut state = ClusterState { feature_level: HOUSEKEEPING_LEVEL, ..sample() };
+    let declare = |rank| {
+        Command::DeclareSettings(DeclareSettings { broker: life("a", 2), settings: [("age".to_owned(), rank)].into() })
+    };
+    let timed = TimedEnd { end: Offset::new(8), at: at(9) };
+    let copies = [("c2".to_owned(), timed)].into();
+    let tombstones = Tombstones { removable_end: Offset::new(4), waiting: Some(timed), copies, ..Default::default() };
+    let epoch = state.streams.get("s").unwrap().partitions[0].epoch;
+    let update = TombstonesUpdate { partition: partition_name("s", 3, 0), epoch, tombstones };
+    for (command, index) in [Command::UpdateTombstones(vec![update]), declare(30), declare(7)].into_iter().zip(5..) {
+        state.apply(LogIndex::new(index), command).unwrap();
+    }
+    let decoded = decode_snapshot(&encode_snapshot(LogIndex::new(7), 2, &[1], &[], &state)).unwrap().state;
+    assert_eq!(decoded.agreed_settings().unwrap().rank_of("age"), Some(7));
+    assert_eq!(decoded.streams.get("s").unwrap().partitions[0].tombstones_end(), Offset::new(4));
+    assert_eq!(decoded, state);
+}
+
+#[test]
 fn golden_bytes_of_a_group() {
     let mut state = ClusterState { digest: None, ..sample_of_level_2() };
     state.apply(LogIndex::new(7), join("g", "c", &["s", "t"])).unwrap();

@@ -134,6 +134,14 @@ fn a_leader_without_a_trace_of_its_loss_gives_way_to_a_late_follower_until_it_ha
 }
 
 #[test]
+fn an_emptied_leader_does_not_give_way_to_a_log_from_before_an_unclean_election() {
+    let end = Offset::new(4);
+    let emptied = LogState { history: History::new(Vec::new(), end, end), ..log(&[(5, 0)], 4, 4, 4) };
+    let mut fixture = leader_with(emptied, |assignment| assignment.unclean_epoch = Some(EPOCH));
+    assert!(!answer(&mut fixture, "b", 8).contains(&Effect::GiveWay { to: life("b", 9) }));
+}
+
+#[test]
 fn a_leader_never_gives_up_its_records_for_a_late_follower_that_retention_has_emptied() {
     let mut fixture = leader_with(log(&[(5, 0), (30, 2)], 5, 5, 5), |_| {});
     assert!(!answer_with(&mut fixture, "b", tail(None, 8)).contains(&Effect::GiveWay { to: life("b", 9) }));

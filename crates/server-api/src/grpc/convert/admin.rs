@@ -120,6 +120,7 @@ fn storage_troubles(troubles: StorageTroubles) -> v1::StorageTroubles {
             .chain(troubles.queue_trouble)
             .chain(troubles.schema_trouble)
             .chain(troubles.link_trouble)
+            .chain(troubles.differences)
             .collect(),
         offline: count(troubles.offline_count),
         damaged: count(troubles.damaged_count),

@@ -123,6 +123,11 @@ fn each_refusal_of_an_operator_keeps_its_status() {
     let prefer =
         vec![PreferLeaderError::NotFound, PreferLeaderError::NoReplica { leader: text(), replicas: replicas() }];
     lines.add_change("PreferLeader", status::prefer_leader, PreferLeaderError::Metadata, prefer);
+    let discard = {
+        use DiscardCopiesError as E;
+        [E::NotFound, E::NoServer, E::NoCopy { server: server() }, E::Failed { reason: text() }]
+    };
+    lines.add("DiscardCopies", status::of, discard);
     let moves = {
         use MoveReplicasError as E;
         let missing = [E::NotFound, E::NoStream { stream: text() }, E::NoServer { id: text() }];

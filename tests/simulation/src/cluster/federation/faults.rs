@@ -98,7 +98,7 @@ impl Federation {
         };
         if self.dice.percent(15) {
             self.count("streams created again");
-            self.propose(0, Command::DeleteStream(DeleteStream { name: stream.name.clone() }));
+            self.propose(0, Command::DeleteStream(DeleteStream::named(stream.name.clone())));
             self.wait(2000)?;
             self.create_stream(0);
             return Ok("the stream is deleted, and created again".to_owned());

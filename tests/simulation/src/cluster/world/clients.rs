@@ -116,7 +116,7 @@ impl World {
 
     pub(super) fn delete(&mut self) -> Step {
         let name = self.some_name();
-        let command = Command::DeleteStream(DeleteStream { name: StreamName::new(&name).expect("a legal name") });
+        let command = Command::DeleteStream(DeleteStream::named(StreamName::new(&name).expect("a legal name")));
         self.ask(command, Some(Change::Delete(name)))
     }
 

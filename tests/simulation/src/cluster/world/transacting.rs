@@ -101,7 +101,7 @@ impl World {
             94 if self.mended_at.is_zero() && self.dice.percent(10) => {
                 let name = StreamName::new(OUTPUT).expect("a legal name");
                 let change = checkers::Change::Delete(OUTPUT.to_owned());
-                self.ask(Command::DeleteStream(DeleteStream { name }), Some(change)).map(drop)
+                self.ask(Command::DeleteStream(DeleteStream::named(name)), Some(change)).map(drop)
             }
             95..100 => self.read_archive(),
             100..200 => {

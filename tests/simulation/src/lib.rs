@@ -22,6 +22,6 @@ mod summary;
 mod trace;
 mod world;
 
-pub use cluster::{MqttFault, run_cluster, run_federation, run_mqtt};
+pub use cluster::{ClusterFault, MqttFault, run_cluster, run_federation, run_mqtt};
 pub use run::{Failure, WorldKind, run};
 pub use summary::{ACKED, REUSED_FILES, Summary};

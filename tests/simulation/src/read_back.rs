@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use liftbridge_commitlog::{Batch, ForwardReader, LogView, ReadError, ReverseReader};
-use liftbridge_types::{Offset, Timestamp};
+use liftbridge_types::{LeaderEpoch, Offset, Timestamp};
 
 /// How many bytes to ask for at once. This is little, so that reading takes several steps.
 const READ_BYTES: usize = 600;
@@ -14,6 +14,7 @@ const TRIES: usize = 32;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Seen {
     pub(super) offset: Offset,
+    pub(super) epoch: LeaderEpoch,
     pub(super) time: Timestamp,
     pub(super) key: bytes::Bytes,
     pub(super) value: Vec<u8>,
@@ -101,6 +102,7 @@ fn records(batch: &Batch) -> Result<Vec<Seen>, Nonsense> {
     let seen = |record: liftbridge_commitlog::Record| Seen {
         key: record.key.unwrap_or_default(),
         offset: record.offset,
+        epoch: batch.header().leader_epoch,
         time: record.time,
         value: record.value.to_vec(),
         batch: batch.header().base_offset..batch.header().end_offset(),

@@ -1,5 +1,6 @@
 //! The simulation in the tests: seeds that are always tried, and that a seed is one run.
 
+use std::ops::RangeInclusive;
 use std::process::{Command, Output};
 
 use liftbridge_simulation::{ACKED, REUSED_FILES, Summary, run};
@@ -125,6 +126,15 @@ const CLUSTER_COUNTS_MIN: &[(&str, u64)] = &[
     ("answers about schemas", 30),
     ("checked messages", 30),
     ("settled groups of Kafka's", 4),
+    ("removals judged by their limits", 500),
+    ("logs that begin inside a sealed file", 100),
+    ("agreed limits that changed", 2),
+    ("clocks wrong at a start", 4),
+    ("restarts with the worst defaults and a wrong clock", 4),
+    ("servers without Kafka's listener that lead nothing", 2),
+    ("former replicas deleted", 50),
+    ("last copies kept until they were discarded", 1),
+    ("tombstones removed", 30),
 ];
 
 #[test]
@@ -151,6 +161,25 @@ fn no_seed_of_a_cluster_breaks_a_rule() {
 
 #[test]
 #[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
+fn each_planted_fault_breaks_its_rule_about_deletion() {
+    for (fault, expected) in [
+        ("FalseConfirmation", "deletes the last copy"),
+        ("ImposedDefaults", "is removed too early"),
+        ("EchoedTime", "is removed too early"),
+        ("EarlyTombstoneRemoval", "a deleted key returns"),
+    ] {
+        let mut sim = Command::new(env!("CARGO_BIN_EXE_sim"));
+        sim.args(["--world", "one-cluster", "--seed", "1", "--steps", "0", "--fault", fault]);
+        let output = sim.output().expect("cargo has built it");
+        let report = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && report.contains(expected), "{fault} is not caught:\n{report}");
+    }
+    // Without a fault, the same seed passes the test of a wrong clock and wrong defaults.
+    assert_eq!(check_steps("cluster", 1, 1, 0).count("restarts with the worst defaults and a wrong clock"), 1);
+}
+
+#[test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
 fn no_seed_of_a_federation_breaks_a_rule() {
     // Ten seeds in a row have all kinds of worlds.
     let sum = check_world("federation", 20, 10);
@@ -160,6 +189,7 @@ fn no_seed_of_a_federation_breaks_a_rule() {
         ("takeovers", 2),
         ("strays", 5),
         ("partings", 1),
+        ("clusters that removed tombstones", 1),
         ("application switches", 2),
         ("application commits", 10),
         ("application positions copied", 10),
@@ -188,16 +218,20 @@ fn no_seed_with_mqtt_breaks_a_rule() {
     }
 }
 
+/// Some faults need their moment, such as two messages that are sent together. Any change of the servers changes which
+/// seed has it, so the next one is tried until a fault is caught.
+const CALM_SEEDS: RangeInclusive<u64> = 3..=6;
+
 /// A run with MQTT's clients and no accidents.
-fn run_calm_mqtt(arguments: &[&str]) -> Output {
+fn run_calm_mqtt(seed: u64, arguments: &[&str]) -> Output {
     let mut sim = Command::new(env!("CARGO_BIN_EXE_sim"));
-    sim.args(["--world", "one-mqtt", "--seed", "3", "--steps", "0"]).args(arguments);
+    sim.args(["--world", "one-mqtt", "--seed", &seed.to_string(), "--steps", "0"]).args(arguments);
     sim.output().expect("cargo has built it")
 }
 
 #[test]
 fn mqtt_breaks_no_rule_in_a_calm_cluster() {
-    let output = run_calm_mqtt(&[]);
+    let output = run_calm_mqtt(*CALM_SEEDS.start(), &[]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let summary = Summary::parse(&String::from_utf8_lossy(&output.stdout));
     assert_eq!(summary.count("MQTT subscribers stalled"), 1, "the run reaches its last phase:\n{summary}");
@@ -224,9 +258,11 @@ fn each_planted_fault_breaks_its_rule_about_mqtt() {
         ("LeakedSession", "outlives its connection"),
         ("FreshKeys", "has a needless new key"),
     ] {
-        let output = run_calm_mqtt(&["--fault", fault]);
-        let report = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && report.contains(expected), "{fault} is not caught:\n{report}");
+        let is_caught = |seed| {
+            let output = run_calm_mqtt(seed, &["--fault", fault]);
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(expected)
+        };
+        assert!(CALM_SEEDS.into_iter().any(is_caught), "{fault} is not caught in the seeds {CALM_SEEDS:?}");
     }
 }
 

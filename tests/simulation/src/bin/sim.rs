@@ -122,7 +122,10 @@ fn simulate(arguments: &[String]) -> Result<(), String> {
         "mqtt" => &[WorldKind::Mqtt],
         "all" => &[WorldKind::Node, WorldKind::Cluster, WorldKind::Federation, WorldKind::Mqtt],
         "one-node" => return tell_parent(run(first, steps)),
-        "one-cluster" => return tell_parent(run_cluster(first, steps)),
+        "one-cluster" => {
+            let fault = value("--fault").ok().map(|name| name.parse()).transpose()?;
+            return tell_parent(run_cluster(first, steps, fault));
+        }
         "one-federation" => return tell_parent(run_federation(first, steps)),
         "one-mqtt" => {
             let fault = value("--fault").ok().map(|name| name.parse()).transpose()?;

@@ -13,10 +13,13 @@ pub(super) enum Excuse {
     GroupMoving,
     /// The stream is deleted, or has the name of an earlier one. Clients name streams, so a request may reach either.
     Namesake,
-    /// A clock is or was far off. Its server may remove messages too early, or take a repetition for too old to be one.
+    /// A clock is or was far off. A server that cannot compare it yet may take a repetition for too old to be one.
+    /// Before an upgrade, it may also remove messages too early.
     WrongClock,
-    /// The remaining messages of a compacted file may all be older than the removed ones.
-    CompactedAges,
+    /// A log begins with messages from a leader whose clock was behind, and which too few servers could tell so.
+    DatedBehind,
+    /// Compaction may shrink a log right after a cleaning, before the checkers see its size.
+    CompactedBytes,
     /// The memory for producers is so small that a table may lack any of them.
     ShortMemory,
     /// Producers expire within seconds here. A client must not repeat a first message for longer than that.
@@ -32,14 +35,15 @@ pub(super) enum Excuse {
 }
 
 impl Excuse {
-    pub(super) const ALL: [Self; 13] = [
+    pub(super) const ALL: [Self; 14] = [
         Self::GivenUp,
         Self::Rot,
         Self::HarmedFiles,
         Self::GroupMoving,
         Self::Namesake,
         Self::WrongClock,
-        Self::CompactedAges,
+        Self::DatedBehind,
+        Self::CompactedBytes,
         Self::ShortMemory,
         Self::ExpiredProducer,
         Self::UnreadStamps,
@@ -57,7 +61,8 @@ impl Excuse {
             Self::GroupMoving => "excuse: group being moved",
             Self::Namesake => "excuse: stream deleted or created again",
             Self::WrongClock => "excuse: wrong clock",
-            Self::CompactedAges => "excuse: ages in a compacted file",
+            Self::DatedBehind => "excuse: messages dated by an unconfirmed clock",
+            Self::CompactedBytes => "excuse: size of a compacted log",
             Self::ShortMemory => "excuse: short memory for producers",
             Self::ExpiredProducer => "excuse: first message of an expired producer",
             Self::UnreadStamps => "excuse: table without the stamps of removed batches",

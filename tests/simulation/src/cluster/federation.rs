@@ -4,6 +4,7 @@
 
 mod application;
 mod clients;
+mod deleted_keys;
 mod faults;
 mod healing;
 mod history;
@@ -52,6 +53,8 @@ pub(super) struct Federation {
     area: Arc<WideArea>,
     /// Message `n` is at `n`.
     published: Vec<Published>,
+    /// How many keys were set that may be deleted.
+    key_count: u64,
     reports: Arc<Mutex<Reports>>,
     ledger: Ledger,
     application: Application,
@@ -79,6 +82,7 @@ impl Simulated for Federation {
             sites,
             area,
             published: Default::default(),
+            key_count: 0,
             reports: Default::default(),
             ledger: Default::default(),
             application: Application::default(),
@@ -140,6 +144,7 @@ impl Simulated for Federation {
             .counts
             .iter()
             .map(|(name, count)| (*name, *count))
+            .chain([("clusters that removed tombstones", self.removing_site_count())])
             .chain(self.ledger.counts())
             .chain(self.application.counts());
         let counts = counts.map(|(name, count)| (name.to_owned(), count)).collect();

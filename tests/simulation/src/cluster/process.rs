@@ -6,6 +6,7 @@ mod balancing;
 mod client;
 mod hung_disk;
 mod kafka;
+mod keyed;
 mod mqtt;
 mod publishing;
 mod queueing;
@@ -38,10 +39,12 @@ use super::peers::{Connections, address};
 use super::replica::Replica;
 use super::settings::{Settings, archive_config, kafka_config};
 use super::tasks::Tasks;
+use super::watched_volume::WatchedVolume;
 use super::words::{Packet, PartitionKey, Said, broker};
 pub(super) use client::Client;
 pub(super) use hung_disk::Blocked;
 use hung_disk::HungDisk;
+pub(super) use keyed::KeyChange;
 pub(super) use reading::Given;
 pub(super) use share_sessions::{SessionEnd, ShareFetch};
 
@@ -133,7 +136,8 @@ impl Process {
         let outbox = Outbox::new(power.clone());
         let witness = Witness::new(number, outbox.clone(), power.volume.clone(), settings.sync);
         let peers = Connections::new(outbox.clone(), Arc::clone(&witness), life);
-        let mut config = settings.of_server(broker(number), power.volume.clone(), power.boot());
+        let volume = WatchedVolume { volume: power.volume.clone(), outbox: outbox.clone() };
+        let mut config = settings.of_server(broker(number), volume, power.boot());
         config.archive = bucket.map(archive_config).unwrap_or_default();
         config.cluster.peers = Arc::clone(&peers) as _;
         config.cluster.peer_address = Some(address(number));
@@ -288,6 +292,7 @@ impl Parts {
     ) -> Result<String, String> {
         let outbox = self.outbox.clone();
         let observe = move |applied: &Applied| outbox.say(Said::Applied(applied.clone()));
+        let has_kafka_listener = config.has_kafka_listener;
         let begun = Probe::begin(config, Arc::clone(&self.clock) as _, observe).await;
         let (probe, start) = begun.map_err(|error| error.to_string())?;
         self.witness.set_probe(Some(probe.clone()));
@@ -297,13 +302,15 @@ impl Parts {
             start.finish().await.map_err(|error| error.to_string())?;
             let gate_session = gate.visit(ConnectionInfo { protocol: Protocol::Grpc, transport: Transport::Local });
             let caller = gate_session.caller(None, None).await.map_err(|refusal| refusal.to_string())?;
-            let mut kafka = KafkaListener::without_sockets(kafka_config(self.number));
-            kafka.serve(&broker, gate.clone()).await;
+            let mut kafka = has_kafka_listener.then(|| KafkaListener::without_sockets(kafka_config(self.number)));
+            if let Some(kafka) = &mut kafka {
+                kafka.serve(&broker, gate.clone()).await;
+            }
             if let Some(mqtt) = &mut mqtt {
                 mqtt.serve(&broker, gate.clone(), MQTT_CONNECTIONS_MAX);
             }
             let (peers, witness, outbox) = (Arc::clone(&self.peers), Arc::clone(&self.witness), self.outbox.clone());
-            let (broker, kafka) = (broker.clone(), Arc::new(kafka));
+            let (broker, kafka) = (broker.clone(), kafka.map(Arc::new));
             let (dialer, config) = linked.map(|it| (it.dialer, it.config)).unzip();
             let links = Links::new(broker.clone(), config.unwrap_or_default(), dialer.clone());
             if dialer.is_some() {

@@ -4,6 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use parking_lot::Mutex;
 
+use super::fault::ClusterFault;
 use super::federation::Federation;
 use super::mqtt::MqttFault;
 use super::world::{MqttWorld, World};
@@ -27,12 +28,12 @@ pub(super) trait Simulated {
 }
 
 /// Runs one seed for this many steps, and then until the cluster has recovered. The run follows from the seed only if
-/// it has a process to itself whose random bytes do, as in the program `sim`.
+/// it has a process to itself whose random bytes do, as in the program `sim`. A planted fault must break a rule.
 ///
 /// # Errors
 /// If a rule is broken, or the code under test panics.
-pub fn run_cluster(seed: u64, steps: u64) -> Result<Summary, Failure> {
-    run(World::new(seed), WorldKind::Cluster, seed, steps)
+pub fn run_cluster(seed: u64, steps: u64, fault: Option<ClusterFault>) -> Result<Summary, Failure> {
+    run(World::new(seed).with_fault(fault), WorldKind::Cluster, seed, steps)
 }
 
 /// The same for clusters with links between them.
@@ -43,7 +44,7 @@ pub fn run_federation(seed: u64, steps: u64) -> Result<Summary, Failure> {
     run(Federation::new(seed), WorldKind::Federation, seed, steps)
 }
 
-/// The same for a cluster with MQTT's clients. A planted fault must break a rule.
+/// The same for a cluster with MQTT's clients.
 ///
 /// # Errors
 /// See [`run_cluster`].

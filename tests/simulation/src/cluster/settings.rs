@@ -8,26 +8,31 @@ use liftbridge_broker::{
     ActivityConfig, ArchiveConfig, BrokerConfig, ClusterConfig, CursorsConfig, GroupTimeouts, ProducerLimits,
     ScrubConfig, SyncRules,
 };
-use liftbridge_commitlog::{FaultyVolume, KeyRing, LogOptions, MasterKey, SyncPolicy};
+use liftbridge_commitlog::{KeyRing, LogOptions, MasterKey, SyncPolicy};
 use liftbridge_dice::Dice;
 use liftbridge_kafka::{GroupRules, KafkaConfig, ListenerAddresses, TopicDefaults};
 use liftbridge_mqtt::{IfRefused, MqttConfig};
 use liftbridge_transactions::Rules;
-use liftbridge_types::{AckPolicy, BrokerId, HostPort, StreamName, StreamSettings};
+use liftbridge_types::{AckPolicy, BrokerId, HostPort, StreamName, StreamSettings, TopicConfigs};
 
 use super::bucket::{Bucket, URL};
 use super::checkers::PublishedActivity;
+use super::defaults::Defaults;
 use super::member::SESSION;
 use super::mqtt::DEFAULT_STREAM;
+use super::watched_volume::WatchedVolume;
 use super::words::server;
 
 /// How long an in-sync replica may lag.
 pub(super) const LAG_MAX: Duration = Duration::from_secs(3);
 /// How long the cluster may take to fence a dead server, also if that was the controller.
 pub(super) const FENCING_MAX: Duration = Duration::from_secs(4);
-/// In the worlds with racks: how long a sync may take, and how long a server is dead before its replicas are rebuilt.
+/// How long a sync may take in the worlds with racks.
 pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a server is dead before its replicas are rebuilt.
 pub(super) const BALANCING_DELAY: Duration = Duration::from_secs(4);
+/// How long tombstones stay in the streams that remove them.
+pub(super) const DELETE_RETENTION: Duration = Duration::from_secs(2);
 /// How long a consumer may be silent, and how long the report about its coordinator counts.
 pub(super) const GROUP_TIMEOUTS: GroupTimeouts =
     GroupTimeouts { consumer: Duration::from_secs(1), coordinator: Duration::from_secs(5) };
@@ -36,13 +41,17 @@ const SNAPSHOT_THRESHOLD: u64 = 25;
 /// How many transactional names a coordinator has room for. Each takes more than 512 bytes.
 pub(super) const NAMES_MAX: u64 = 8;
 
-/// The configuration that all servers of a world share.
+/// The configuration of a server. Those of one world differ only in `defaults` and `has_kafka_listener`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Settings {
     pub(super) sync: SyncPolicy,
     log_options: LogOptions,
     pub(super) segment_bytes_max: u64,
-    messages_kept: Option<u64>,
+    /// The usual limit on the messages of a partition.
+    pub(super) messages_kept: Option<u64>,
+    /// `None` = the usual ones.
+    pub(super) defaults: Option<Defaults>,
+    pub(super) has_kafka_listener: bool,
     pub(super) cleaner_interval: Duration,
     park_after: Duration,
     batch_messages_max: usize,
@@ -53,7 +62,7 @@ pub(super) struct Settings {
     scrub_interval: Option<Duration>,
     pub(super) repeating: Repeating,
     pub(super) racks: Option<Racks>,
-    has_mqtt: bool,
+    pub(super) has_mqtt: bool,
 }
 
 /// The racks of a world, and how many of its servers vote.
@@ -78,7 +87,6 @@ impl Racks {
             rack: rack.map(|(_, name)| name.to_string()),
             voters: Some(self.voter_count),
             disk_timeout: DISK_TIMEOUT,
-            balancing_delay: BALANCING_DELAY,
             ..ClusterConfig::default()
         }
     }
@@ -172,6 +180,8 @@ impl Settings {
             publishes_activity: dice.percent(40),
             scrub_interval: dice.percent(30).then(|| Duration::from_secs(5 + dice.below(20))),
             repeating,
+            defaults: None,
+            has_kafka_listener: true,
             racks: None,
             has_mqtt: false,
         }
@@ -213,12 +223,11 @@ impl Settings {
     }
 
     /// The configuration of one server. `boot` is the number of its machine's boot.
-    pub(super) fn of_server(&self, id: BrokerId, volume: FaultyVolume, boot: u64) -> BrokerConfig {
-        BrokerConfig {
+    pub(super) fn of_server(&self, id: BrokerId, volume: WatchedVolume, boot: u64) -> BrokerConfig {
+        let mut config = BrokerConfig {
+            has_kafka_listener: self.has_kafka_listener,
             keys: keys(),
             stream_defaults: StreamSettings {
-                retention_max_messages: self.messages_kept,
-                retention_max_age: None,
                 cleaner_interval: self.cleaner_interval,
                 segment_max_bytes: self.segment_bytes_max,
                 optimistic_concurrency_control: self.repeating.expects_offsets,
@@ -248,11 +257,23 @@ impl Settings {
             cluster: ClusterConfig {
                 replica_lag_max: LAG_MAX,
                 voters_max: self.voters_max,
+                balancing_delay: BALANCING_DELAY,
                 ..self.racks.map(|racks| racks.cluster_config(&id)).unwrap_or_default()
             },
             ..BrokerConfig::new(Arc::new(volume), id)
-        }
+        };
+        self.defaults.unwrap_or(Defaults::usual(self.messages_kept)).configure(&mut config);
+        config
     }
+}
+
+/// The topic configs of a compacted stream that removes its tombstones, and is compacted after each change.
+pub(super) fn removing_tombstones() -> TopicConfigs {
+    let mut configs = TopicConfigs::default();
+    configs.set(TopicConfigs::DELETE_RETENTION, &DELETE_RETENTION.as_millis().to_string());
+    configs.set(TopicConfigs::REMOVES_TOMBSTONES, "true");
+    configs.set(TopicConfigs::DIRTY_RATIO_MIN, "0");
+    configs
 }
 
 pub(super) fn keys() -> KeyRing {
@@ -268,7 +289,7 @@ pub(super) fn archive_config(bucket: Bucket) -> ArchiveConfig {
 fn group_rules() -> GroupRules {
     GroupRules {
         consumer_session_timeout_ms: SESSION.as_millis().try_into().expect("it is short"),
-        // Offsets must outlast a clock that is years ahead.
+        // Offsets must outlast the cuts of a federation, and a wrong clock before an upgrade.
         offsets_retention_ms: i64::MAX,
         ..GroupRules::default()
     }

@@ -15,7 +15,7 @@ use liftbridge_queues::Verdict;
 use liftbridge_replication::Message;
 use liftbridge_types::{BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionId, StreamId, StreamName};
 
-use super::checkers::{DeliveredMessage, Sample, Version};
+use super::checkers::{DeliveredMessage, Holding, Remainder, Sample, Version};
 use super::mqtt::is_mqtt_stream;
 use super::parcel::Receipt;
 use super::transactor::Acted;
@@ -58,13 +58,21 @@ pub(super) const OPEN_MAX: u64 = 12;
 /// The stream whose messages are checked against a schema.
 pub(super) const CHECKED: &str = "checked";
 
+/// The stream whose keys are deleted, and the one whose leader dies with the last copy.
+pub(super) const DELETIONS: &str = "deletions";
+pub(super) const LAST_COPY: &str = "last-copy";
+
 pub(super) fn is_output(name: &str) -> bool {
     matches!(name, OUTPUT | COMPACTED_OUTPUT)
 }
 
-/// Whether this stream belongs to the servers, the transactional producers, the queue, the registry or MQTT.
+/// Whether this stream belongs to the servers, the transactional producers, the queue, the registry, MQTT, or a
+/// test of deletion.
 pub(super) fn is_reserved(name: &str) -> bool {
-    name.starts_with("__") || is_output(name) || name == DEAD_LETTERS || name == CHECKED || is_mqtt_stream(name)
+    name.starts_with("__")
+        || is_output(name)
+        || [DEAD_LETTERS, CHECKED, DELETIONS, LAST_COPY].contains(&name)
+        || is_mqtt_stream(name)
 }
 
 /// The broker id of a server.
@@ -295,7 +303,7 @@ pub(super) enum Said {
         partition: PartitionKey,
         reason: String,
     },
-    /// The partition has moved to other servers. This one has removed its files.
+    /// The partition has moved to other servers. This one has released its files.
     Vacated {
         partition: PartitionKey,
     },
@@ -308,7 +316,13 @@ pub(super) enum Said {
     LetGo {
         partition: PartitionKey,
         offsets: Range<Offset>,
-        may_be_reset: bool,
+        /// `None` if the log has begun anew where its leader's log begins.
+        remainder: Option<Remainder>,
+    },
+    /// The server has removed a directory with a log.
+    Removed {
+        partition: PartitionKey,
+        holding: Holding,
     },
     /// The server has applied a change of the metadata.
     Applied(Applied),

@@ -7,20 +7,24 @@ mod balancing;
 mod bookmarks;
 mod clients;
 mod clocks;
+mod configuring;
 mod consumers;
 mod counting;
 mod dead_server;
+mod deleting;
 mod full_disk;
 mod handover;
 mod harmed_files;
 mod healing;
 mod hung_disk;
 mod judging;
+mod last_copy;
 mod last_transactions;
 mod members;
 mod moves;
 mod mqtt;
 mod operator;
+mod planting;
 mod producer_judging;
 mod producers;
 mod queue_judging;
@@ -29,6 +33,7 @@ mod queueing;
 mod readers;
 mod reading;
 mod registering;
+mod retention;
 mod rules;
 mod transacting;
 mod transaction_judging;
@@ -47,6 +52,7 @@ use super::accident::Accident;
 use super::bucket::Bucket;
 use super::checkers::GroupPartition;
 use super::consumer::Consumer;
+use super::fault::ClusterFault;
 use super::network::Network;
 use super::process::{Beginning, Client, Process};
 use super::replica::Replica;
@@ -57,6 +63,8 @@ use super::words::{Packet, PartitionKey, PositionTold, Said, broker};
 use crate::summary::Summary;
 use crate::trace::Trace;
 use clocks::Clocks;
+use configuring::Configuring;
+use deleting::Deleting;
 use harmed_files::Harmed;
 use members::Members;
 use mqtt::Fleet;
@@ -92,6 +100,12 @@ pub(super) struct World {
     upgrade: Option<Upgrade>,
     now: Duration,
     clocks: Clocks,
+    configuring: Configuring,
+    deleting: Deleting,
+    fault: Option<ClusterFault>,
+    /// Whether the run ends with the test of a last copy, and the partition whose copy an operator has discarded.
+    tries_last_copy: bool,
+    discarded: Option<PartitionKey>,
     servers: BTreeMap<u64, Server>,
     network: Network,
     /// Half of the worlds with transactions have an archive.
@@ -155,7 +169,7 @@ pub(super) struct World {
     told: BTreeMap<u64, PositionTold>,
     /// Groups that are being moved, or whose move has an unknown outcome.
     moving: BTreeSet<GroupPartition>,
-    /// The settings that the operator wants after the faults. Most tests there expect that no replica moves by itself.
+    /// The settings that the operator wants. In the worlds with racks it also tries others during the faults.
     balancing: Balancing,
     healing: bool,
     /// The time at which the accidents ended.
@@ -175,6 +189,11 @@ impl Simulated for World {
             upgrade: Upgrade::of_seed(seed),
             now: Duration::ZERO,
             clocks: Clocks::new(seed),
+            configuring: Configuring::of_seed(seed),
+            deleting: Deleting::of_seed(seed),
+            fault: None,
+            tries_last_copy: seed % 4 == 2,
+            discarded: None,
             servers,
             network: Network::new(),
             bucket: seed.is_multiple_of(6).then(|| Bucket::new(seed)),
@@ -218,7 +237,7 @@ impl Simulated for World {
             questions: BTreeMap::new(),
             told: BTreeMap::new(),
             moving: BTreeSet::new(),
-            balancing: balancing::MANUAL,
+            balancing: balancing::AUTOMATIC,
             healing: false,
             mended_at: Duration::ZERO,
         }
@@ -235,6 +254,7 @@ impl Simulated for World {
         if self.registering.is_on {
             self.create_checked_stream()?;
         }
+        self.begin_deleting()?;
         (0..2).try_for_each(|_| self.create().map(drop))
     }
 
@@ -275,15 +295,19 @@ impl Simulated for World {
 impl World {
     /// Starts the first servers, and waits until all of them serve.
     fn form_cluster(&mut self) -> Result<(), String> {
+        self.start_with_wrong_clocks();
         self.numbers(|_| true).into_iter().try_for_each(|number| self.start(number))?;
-        while !self.servers.values().all(Server::serves) {
+        let is_upgraded = self.upgrade.is_none();
+        let has_agreed = |server: &Server| server.state().is_some_and(|state| state.agreed_settings().is_some());
+        while !self.servers.values().all(|server| server.serves() && (has_agreed(server) || !is_upgraded)) {
             if self.now > FOUNDING_MAX {
                 let amiss = self.what_is_amiss();
                 return Err(format!("servers that nothing happens to do not become a cluster: {amiss:?}"));
             }
             self.beat(Duration::from_millis(10))?;
         }
-        Ok(())
+        self.pursue_balancing()?;
+        self.let_clocks_be_compared()
     }
 
     /// Lets a few milliseconds pass.
@@ -317,6 +341,7 @@ impl World {
         self.let_transactors_work()?;
         self.let_queue_work()?;
         self.let_devices_work()?;
+        self.let_deleter_work()?;
         self.use_registry()?;
         if self.steps > 0 && self.dice.percent(1) {
             self.shrink_table_segments()?;
@@ -383,7 +408,9 @@ impl World {
         tracing::trace!("{:?} to {to}: {packet:?}", self.now);
         self.trace.note_hash(&(self.now, from, to, std::mem::discriminant(&packet)));
         self.note_mqtt_save(from, to, &packet);
-        if self.servers.contains_key(&to) {
+        if let Some(answer) = self.forged_answer(from, &packet) {
+            self.network.send(self.now, to, from, answer, &mut self.dice);
+        } else if self.servers.contains_key(&to) {
             self.network.send(self.now, from, to, packet, &mut self.dice);
         }
     }
@@ -411,6 +438,7 @@ impl World {
     /// Starts a process. Planned faults may make it end at once.
     fn start(&mut self, number: u64) -> Result<(), String> {
         self.lives += 1;
+        self.configure(number);
         self.spoil_transaction_files(number);
         let mut join = self.numbers(|server| server.number != number);
         let first = self.dice.index(join.len());

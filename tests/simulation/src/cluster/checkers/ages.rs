@@ -1,5 +1,5 @@
-//! Rule: a server with a right clock never removes a message for its age too early, even if clocks were wrong
-//! before. It also removes old messages in time.
+//! Rule: while most clocks are right, no server removes a message for its age too early, whatever its own clock shows.
+//! It also removes old messages in time.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -38,14 +38,16 @@ impl Ages {
         self.partitions.entry(partition).or_default().insert(offset, stamp);
     }
 
-    /// The first of these offsets whose message has a right time, or else their end.
-    pub(in crate::cluster) fn first_dated(&self, partition: PartitionKey, offsets: &Range<Offset>) -> Offset {
-        let mut stamps = self.partitions.get(&partition).into_iter().flat_map(|stamps| stamps.range(offsets.start..));
-        stamps.find(|(_, stamp)| stamp.clock == LeaderClock::Right).map_or(offsets.end, |(at, _)| offsets.end.min(*at))
+    /// If a log begins at `start` with messages from a clock that was behind, its server cannot know that. It also
+    /// takes the messages before them for old. Returns the end of all these.
+    pub(in crate::cluster) fn end_of_dated_behind(&self, partition: PartitionKey, start: Offset) -> Offset {
+        let stamps = self.partitions.get(&partition).into_iter().flat_map(|stamps| stamps.range(start..));
+        let undated = stamps.take_while(|(_, stamp)| stamp.clock != LeaderClock::Right);
+        undated.filter(|(_, stamp)| stamp.clock == LeaderClock::Behind).last().map_or(start, |(last, _)| last.next())
     }
 
-    /// Checks the messages that a server with a right clock removes from the beginning of its log for their age.
-    /// None may have been published after `newest`.
+    /// Checks the messages that a server removes from the beginning of its log for their age. None may have been
+    /// published after `newest`.
     pub(in crate::cluster) fn on_removed(
         &self,
         partition: PartitionKey,
@@ -55,13 +57,8 @@ impl Ages {
         let Some(stamps) = self.partitions.get(&partition).filter(|_| offsets.start < offsets.end) else {
             return Ok(());
         };
-        // If a log begins with messages from a clock that was behind, the server cannot know that. It also takes the
-        // messages before them for old.
-        let undated = stamps.range(offsets.start..).take_while(|(_, stamp)| stamp.clock != LeaderClock::Right);
-        let last_behind = undated.filter(|(_, stamp)| stamp.clock == LeaderClock::Behind).last();
         for (offset, stamp) in stamps.range(offsets.clone()) {
-            let looks_old = last_behind.is_some_and(|(last, _)| offset <= last);
-            if stamp.published_at > newest && !looks_old {
+            if stamp.published_at > newest {
                 return Err(format!(
                     "{partition}: offset {offset} of {offsets:?} is removed too early: {stamp:?}, {newest:?}"
                 ));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use liftbridge_types::Offset;
 
 use super::Verdict;
-use crate::cluster::words::PartitionKey;
+use crate::cluster::words::{PartitionKey, key_of};
 
 /// All records that a server has shown as committed, with the first server that did.
 #[derive(Debug, Default)]
@@ -22,6 +22,13 @@ impl Replicas {
             }
             _ => Ok(()),
         }
+    }
+
+    /// The end of the last message before `end` that no later one of its key has replaced.
+    pub(in crate::cluster) fn end_of_unreplaced(&self, partition: PartitionKey, end: Offset) -> Offset {
+        let committed = self.partitions.get(&partition).into_iter().flatten();
+        let newest = BTreeMap::from_iter(committed.map(|(offset, (_, value))| (key_of(value), *offset)));
+        newest.into_values().filter(|offset| *offset < end).max().map_or(Offset::ZERO, Offset::next)
     }
 
     /// Checks a record that a server shows as committed.

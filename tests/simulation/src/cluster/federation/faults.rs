@@ -17,6 +17,7 @@ impl Federation {
         let site = self.dice.index(self.sites.len());
         let server = self.sites[site].some_server(&mut self.dice);
         Ok(match self.dice.below(200) {
+            0..20 if self.plan.removes_tombstones() => self.change_keys(),
             0..56 => self.publish(false),
             56..60 => Vec::from_iter((0..15).map(|_| self.publish(false))).join(", "),
             60..80 => self.publish(true),

@@ -96,6 +96,9 @@ impl Federation {
                     ));
                 }
             }
+            if self.plan.removes_tombstones() {
+                Self::check_deleted_keys(mirror, source)?;
+            }
             self.check_last_positions(mirror, source)?;
         }
         Ok(())

@@ -10,6 +10,7 @@ use liftbridge_types::{SettingOverrides, StreamName, Subject};
 
 use super::plan::{Cleaning, Failover, Kind};
 use super::{Federation, SETUP_TIMEOUT, STREAM, application};
+use crate::cluster::settings::removing_tombstones;
 
 const MESSAGES_KEPT: u64 = 15;
 
@@ -31,6 +32,7 @@ impl Federation {
                 min_isr: self.plan.loses_commits.then_some(1),
                 compact_enabled: Some(cleaning == Cleaning::Compaction),
                 retention_max_messages: Some(if cleaning == Cleaning::ShortRetention { MESSAGES_KEPT } else { 0 }),
+                topic_configs: self.plan.removes_tombstones().then(removing_tombstones).unwrap_or_default(),
                 ..SettingOverrides::default()
             },
             at: self.sites[site].servers[&1].wall(self.now),

@@ -56,6 +56,7 @@ impl Plan {
         let loses_commits = matches!(seed % 10, 5 | 6);
         let cleaning = match (kind, dice.below(4)) {
             _ if loses_commits => Cleaning::Never,
+            _ if seed % 10 == 1 => Cleaning::Compaction,
             (Kind::Mirror(_), 0) | (Kind::Merge("all"), 0 | 1) => Cleaning::ShortRetention,
             (Kind::Mirror(_), 1) | (Kind::Merge("latest" | "report"), 0 | 1) => Cleaning::Compaction,
             _ => Cleaning::Never,
@@ -64,6 +65,11 @@ impl Plan {
         let partitions = 1 + u32::from(dice.percent(50));
         let has_wrong_clock = matches!(kind, Kind::Merge("latest" | "report")) && seed % 30 >= 20;
         Self { kind, sites, partitions, cleaning, stops_at_gap: dice.percent(30), has_wrong_clock, loses_commits }
+    }
+
+    /// Whether keys are deleted, and their tombstones removed. After a takeover, a cluster may rightly lack a deletion.
+    pub(super) fn removes_tombstones(&self) -> bool {
+        self.cleaning == Cleaning::Compaction && self.failover() == Failover::Switches
     }
 
     pub(super) fn failover(&self) -> Failover {

@@ -23,7 +23,8 @@ pub(in crate::cluster) struct Client {
     pub(super) gate: Gate,
     pub(in crate::cluster) caller: Caller,
     pub(in crate::cluster) links: Arc<Links>,
-    pub(super) kafka: Arc<KafkaListener>,
+    /// `None` on a server without a listener for Kafka's clients.
+    pub(super) kafka: Option<Arc<KafkaListener>>,
     pub(super) mqtt: MqttService,
     pub(super) peers: Arc<Connections>,
     pub(super) witness: Arc<Witness>,

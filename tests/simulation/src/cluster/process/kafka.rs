@@ -53,10 +53,10 @@ pub(super) fn unpack(fetched: Records, target: &Target, from: Offset) -> Read {
 }
 
 impl Client {
-    /// `None` if the listener does not serve yet.
+    /// `None` if there is no listener, or it does not serve yet.
     pub(super) fn connect(&self) -> Option<DuplexStream> {
         let (near, far) = tokio::io::duplex(BUFFER_BYTES);
-        tokio::spawn(self.kafka.serve_local(far)?);
+        tokio::spawn(self.kafka.as_ref()?.serve_local(far)?);
         Some(near)
     }
 
@@ -72,21 +72,31 @@ impl Client {
             writer.push((index, now), (Some(&[key_of(value)]), Some(value)), std::iter::empty());
         }
         let batch = writer.finish(0, -1, KafkaHead { last_offset_delta: parcel.count() - 1, ..KafkaHead::default() });
-        let (index, records) = (target.key.partition.to_wire(), Records::Batches(vec![batch]));
-        let partition_data = vec![produce::PartitionProduceData { index, records }];
-        let topic_data =
-            vec![produce::TopicProduceData { name: target.name.to_string(), partition_data, ..Default::default() }];
-        let acks = if parcel.ack_policy == AckPolicy::All { -1 } else { 1 };
-        let asked = produce::Request { transactional_id: None, acks, timeout_ms: 5000, topic_data };
-        self.has(&target).then_some(())?;
-        let response = self.call(PRODUCE_VERSION, &asked).await.filter(|_| self.has(&target))?;
-        let answer = response.responses.first()?.partition_responses.first()?;
-        answer.error_code.check().ok()?;
-        let offset = Offset::new(answer.base_offset.cast_unsigned());
+        let offset = self.produce_batch(&target, batch, parcel.ack_policy).await?;
         let stored = Stored { stream: &target.name, partition: target.key.partition, offset, is_duplicate: false };
         let origin = self.witness.on_acked(stored, parcel.count().into(), parcel.ack_policy);
         self.say(Said::Answered { request, origin, receipt: Ok((offset, None)) });
         Some(())
+    }
+
+    /// The offset of the batch, if it is acknowledged.
+    pub(super) async fn produce_batch(
+        &self,
+        target: &Target,
+        batch: KafkaBatch,
+        ack_policy: AckPolicy,
+    ) -> Option<Offset> {
+        let (index, records) = (target.key.partition.to_wire(), Records::Batches(vec![batch]));
+        let partition_data = vec![produce::PartitionProduceData { index, records }];
+        let topic_data =
+            vec![produce::TopicProduceData { name: target.name.to_string(), partition_data, ..Default::default() }];
+        let acks = if ack_policy == AckPolicy::All { -1 } else { 1 };
+        let asked = produce::Request { transactional_id: None, acks, timeout_ms: 5000, topic_data };
+        self.has(target).then_some(())?;
+        let response = self.call(PRODUCE_VERSION, &asked).await.filter(|_| self.has(target))?;
+        let answer = response.responses.first()?.partition_responses.first()?;
+        answer.error_code.check().ok()?;
+        Some(Offset::new(answer.base_offset.cast_unsigned()))
     }
 
     /// Reads once, from an offset that was committed when the client chose it.

@@ -10,6 +10,7 @@ use liftbridge_commitlog::LogView;
 use liftbridge_types::Offset;
 
 use super::{Parts, Process};
+use crate::cluster::checkers::Remainder;
 use crate::cluster::replica::{Replica, Sight};
 use crate::cluster::words::{PartitionKey, Said, Vouching};
 
@@ -68,9 +69,12 @@ impl Parts {
         if let (Some(start), Some(end)) = (std::mem::replace(&mut replica.log_start, log_start), log_start)
             && start < end
         {
-            // A follower whose log ends where its leader's log begins, or before, may start anew there.
-            let may_be_reset = end >= before.log_end && !replica.sight.leads;
-            say(Said::LetGo { partition, offsets: start..end, may_be_reset });
+            // A follower whose log ends before its leader's log begins starts anew there.
+            let is_reset = !replica.sight.leads && end > before.log_end;
+            let offsets = replica.log_end().max(before.log_end).since(end);
+            let bytes = replica.view().map_or(0, LogView::size_bytes);
+            let remainder = (!is_reset).then_some(Remainder { offsets, bytes });
+            say(Said::LetGo { partition, offsets: start..end, remainder });
         }
         if replica.probe.is_released() {
             (replica.sight.log_end, replica.sight.high_watermark) = (Offset::ZERO, Offset::ZERO);

@@ -414,9 +414,11 @@ impl World {
         if number > SERVERS_MAX {
             return Ok(self.idle("nothing to act on"));
         }
-        let settings = self.servers[&1].settings;
+        let mut settings = self.servers[&1].settings;
+        settings.defaults = None;
         let server = Server::new(number, self.dice.number(), settings);
         self.servers.insert(number, server);
+        self.join_with_wrong_clock(number);
         self.start(number)?;
         Ok(format!("server {number}"))
     }

@@ -1,5 +1,6 @@
-//! The worlds with racks. During the faults their disks hang, and an operator starts, throttles and cancels moves.
-//! After the faults they meet each of these alone, so that the rules can ask for a result within a time.
+//! Automatic balancing is on in all worlds. In those with racks, disks hang during the faults, and an operator starts,
+//! throttles and cancels moves. After the faults they meet each of these alone, so that the rules can ask for a result
+//! within a time.
 
 use std::num::NonZero;
 use std::time::Duration;
@@ -16,6 +17,10 @@ use crate::cluster::server::Server;
 /// Without automatic moves, and without a throttle.
 pub(super) const MANUAL: Balancing =
     Balancing { is_on: false, bytes_per_second: None, moves_per_server: NonZero::new(2).expect("it is not zero") };
+/// With automatic healing and balancing.
+pub(super) const AUTOMATIC: Balancing = Balancing { is_on: true, ..MANUAL };
+/// How long the moves may take that follow a change of the servers.
+pub(super) const BALANCING_MAX: Duration = Duration::from_secs(90);
 /// How long a request may take in a cluster that works.
 pub(super) const REQUEST_MAX: Duration = Duration::from_secs(10);
 /// With fewer servers, a partition with three replicas cannot move.
@@ -30,7 +35,8 @@ impl World {
     /// Happens beside the fault of a step, so that the other faults are as frequent as in the worlds without racks.
     pub(super) fn disturb_balancing(&mut self) -> Verdict {
         if !self.has_racks() {
-            return Ok(());
+            // A cluster that is being upgraded refuses the settings at first.
+            return if self.dice.percent(10) { self.pursue_balancing() } else { Ok(()) };
         }
         let told = match self.dice.below(200) {
             0 => self.hang_some_disk()?,
@@ -106,17 +112,19 @@ impl World {
             self.join()?;
         }
         self.undo_drains()?;
+        // The test of moves names the replicas that each must leave, and automatic moves would change them.
+        self.set_balancing(MANUAL)?;
         self.await_all_in_sync()?;
         self.try_moves()?;
+        self.set_balancing(AUTOMATIC)?;
         self.try_hung_disk()?;
         self.await_all_in_sync()?;
         self.try_dead_server()?;
-        self.set_balancing(MANUAL)?;
         self.network.weather = Weather::FAIR;
         Ok(true)
     }
 
-    fn undo_drains(&mut self) -> Verdict {
+    pub(super) fn undo_drains(&mut self) -> Verdict {
         let drained =
             |state: &ClusterState| state.brokers().iter().find(|(_, it)| it.drained).map(|(id, _)| id.to_string());
         let end = self.now + REQUEST_MAX;

@@ -1,11 +1,14 @@
 //! Clients: publishers, and clients that create, change and delete streams.
 
+use std::time::Duration;
+
 use liftbridge_metadata_raft::{
     Command, CreateStream, DeleteStream, MoveLeader, PartitionName, PauseStream, ReplicaCount, ResumeStream,
     SetReadonly, TrimPartition,
 };
-use liftbridge_types::{AckPolicy, Compression, Offset, SettingOverrides, StreamName, Subject};
+use liftbridge_types::{AckPolicy, Compression, Offset, PartitionId, SettingOverrides, StreamName, Subject};
 
+use super::balancing::REQUEST_MAX;
 use super::{NO_LEADER, Step, World};
 use crate::cluster::checkers::{AgreedOrder, Change};
 use crate::cluster::excuse::Excuse;
@@ -94,7 +97,7 @@ impl World {
             _ => ReplicaCount::Exactly(3),
         };
         let (compact_enabled, encryption) = (self.dice.percent(40), self.dice.percent(25));
-        let retention_max_age = self.clocks.age_of_messages();
+        let limits = self.some_limits();
         let command = Command::CreateStream(CreateStream {
             name: StreamName::new(&name).expect("a legal name"),
             subject: Subject::new(&name).expect("a legal subject"),
@@ -104,14 +107,42 @@ impl World {
             overrides: SettingOverrides {
                 compact_enabled: compact_enabled.then_some(true),
                 encryption: encryption.then_some(true),
-                retention_max_age,
-                // Messages are then removed for their age only.
-                retention_max_messages: retention_max_age.map(|_| 0),
-                ..SettingOverrides::default()
+                ..limits
             },
             at: self.servers[&1].wall(self.now),
         });
         self.ask(command, Some(Change::Create(name)))
+    }
+
+    /// Creates a stream with one partition in a cluster that works, and waits for it.
+    pub(super) fn create_and_await(
+        &mut self,
+        name: &str,
+        replicas: ReplicaCount,
+        overrides: SettingOverrides,
+    ) -> Result<Target, String> {
+        let command = Command::CreateStream(CreateStream {
+            name: StreamName::new(name).expect("a legal name"),
+            subject: Subject::new(name).expect("a legal subject"),
+            group: None,
+            partitions: 1,
+            replicas,
+            overrides,
+            at: self.servers[&1].wall(self.now),
+        });
+        let end = self.now + REQUEST_MAX;
+        while self.now < end {
+            // Right after its founding, a cluster may not count all its servers yet.
+            self.ask(command.clone(), None)?;
+            for _ in 0..10 {
+                self.run_servers(Duration::from_millis(20))?;
+            }
+            if let Some(stream) = self.agreed()?.streams().get(name) {
+                let key = PartitionKey { stream: stream.id, partition: PartitionId::default() };
+                return Ok(Target { name: stream.name.clone(), key });
+            }
+        }
+        Err(format!("`{name}` is not created"))
     }
 
     pub(super) fn delete(&mut self) -> Step {

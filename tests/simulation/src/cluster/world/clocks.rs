@@ -1,27 +1,34 @@
 //! Clocks that are wrong for a while, and streams whose messages are removed after some time. The rule for them is
 //! in `checkers`.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::time::Duration;
 
 use liftbridge_dice::Dice;
-use liftbridge_types::{Offset, Timestamp};
+use liftbridge_types::Timestamp;
 
 use super::World;
-use crate::cluster::checkers::{Ages, LeaderClock, Stamp};
-use crate::cluster::excuse::Excuse;
+use crate::cluster::checkers::{Ages, LeaderClock, Stamp, Verdict};
 use crate::cluster::parcel::number_of;
 use crate::cluster::server::BEGINNING;
 use crate::cluster::words::PartitionKey;
 use crate::read_back::Seen;
 
 /// How long messages are kept.
-const AGE_MAX: Duration = Duration::from_secs(4);
+pub(super) const AGE_MAX: Duration = Duration::from_secs(4);
 /// The largest difference between right clocks in worlds with close clocks, and by which factor it is smaller
 /// there.
 const SKEW_MAX: Duration = Duration::from_millis(500);
 const CLOSENESS: i64 = 120;
+/// A server with a wrong clock learns the time from answers that may take a second. So it may be off by half of that,
+/// both when it dates a message and when it removes one.
+const COMPARING_ERROR: Duration = Duration::from_secs(1);
+/// After this time, every server has compared its clock with the others again.
+const COMPARING_INTERVAL: Duration = Duration::from_secs(7);
+/// How long all clocks are right before the next one is wrong. A server could otherwise count a late answer of the last
+/// wrong clock, and see two at once.
+const REST: Duration = Duration::from_secs(2);
+/// How often a clock is wrong from its server's first start, in a world with close clocks.
+const WRONG_START_PERCENT: u64 = 40;
 /// In how many of a thousand steps a clock becomes wrong or right again.
 const CHANGES_PER_THOUSAND: u64 = 15;
 /// How many hours or days a clock may be wrong, and how many years it may be ahead. No clock shows a time before
@@ -45,10 +52,8 @@ pub(super) struct Clocks {
     /// Whether right clocks are so close that the ages of messages can be checked. Only then is a clock wrong now
     /// and then.
     are_close: bool,
-    /// The log starts that servers reached while their clock was ahead.
-    removed_early: BTreeMap<PartitionKey, BTreeSet<Offset>>,
-    /// The servers whose clock was ever behind by hours.
-    were_behind: BTreeSet<u64>,
+    /// When a wrong clock was last corrected.
+    corrected_at: Option<Duration>,
     /// The furthest that a clock was ever behind, and ahead, in nanoseconds.
     extremes: (i64, i64),
 }
@@ -57,7 +62,7 @@ impl Clocks {
     pub(super) fn new(seed: u64) -> Self {
         let mut dice = Dice::new(!seed);
         let are_close = dice.percent(50);
-        Self { dice, are_close, removed_early: BTreeMap::new(), were_behind: BTreeSet::new(), extremes: (0, 0) }
+        Self { dice, are_close, corrected_at: None, extremes: (0, 0) }
     }
 
     /// The most by which two clocks have differed so far, also at different times.
@@ -73,6 +78,12 @@ impl Clocks {
     /// By which factor right clocks are closer than in other worlds.
     pub(super) fn closeness(&self) -> i64 {
         if self.are_close { CLOSENESS } else { 1 }
+    }
+
+    /// By how much a server may overrate an age while most clocks are right. A clock is right if only its normal
+    /// deviation is set. The cluster's time lies between such clocks, even if they differ by many seconds.
+    pub(super) fn skew_max(&self) -> Duration {
+        SKEW_MAX * u32::try_from(CLOSENESS / self.closeness()).expect("it is small") + COMPARING_ERROR
     }
 
     /// How long the messages of a new stream are kept; `None` = without a limit.
@@ -102,12 +113,68 @@ impl World {
         }
         let numbers = self.numbers(|_| true);
         let number = numbers[self.clocks.dice.index(numbers.len())];
-        let error = self.clocks.error();
+        if self.may_falsify_clock() {
+            let error = self.clocks.error();
+            self.falsify_clock(number, error);
+        }
+    }
+
+    fn may_falsify_clock(&self) -> bool {
+        let has_rested = self.clocks.corrected_at.is_none_or(|at| self.now >= at + REST);
+        has_rested && self.servers.values().all(|server| server.clock_error == 0)
+    }
+
+    fn falsify_clock(&mut self, number: u64, error: i64) {
         let Some(server) = self.servers.get_mut(&number) else { return };
         server.clock_error = error;
-        self.clocks.were_behind.extend((error < 0).then_some(number));
         let wall = server.wall(self.now);
         self.trace.tell(format!("{:?} the clock of server {number} is set to {wall}", self.now));
+        self.count(if self.servers[&number].process.is_some() {
+            "clocks set wrong"
+        } else {
+            "clocks wrong at a start"
+        });
+        self.compare_clocks();
+    }
+
+    /// In some worlds, a minority of the first servers starts with wrong clocks.
+    pub(super) fn start_with_wrong_clocks(&mut self) {
+        if self.clocks.are_close && self.clocks.dice.percent(WRONG_START_PERCENT) {
+            let numbers = self.numbers(|_| true);
+            for _ in 0..(numbers.len() - 1) / 2 {
+                let number = numbers[self.clocks.dice.index(numbers.len())];
+                let error = self.clocks.error();
+                self.falsify_clock(number, error);
+            }
+        }
+    }
+
+    /// The same for a server that joins during the faults.
+    pub(super) fn join_with_wrong_clock(&mut self, number: u64) {
+        let is_allowed = self.clocks.are_close && self.mended_at.is_zero() && self.may_falsify_clock();
+        if is_allowed && self.clocks.dice.percent(WRONG_START_PERCENT) {
+            let error = self.clocks.error();
+            self.falsify_clock(number, error);
+        }
+    }
+
+    pub(super) fn set_clock_ahead(&mut self, number: u64) {
+        let error = self.clocks.error().abs();
+        self.falsify_clock(number, error);
+    }
+
+    /// While a cluster is founded, a wrong clock may be the only one, or one of two. Waits until that is forgotten.
+    pub(super) fn let_clocks_be_compared(&mut self) -> Verdict {
+        let end = self.now + if self.clocks.were_far_off() { COMPARING_INTERVAL } else { Duration::ZERO };
+        while self.now < end {
+            self.run_servers(BEAT)?;
+        }
+        Ok(())
+    }
+
+    /// Whether a server may have gone by a wrong clock although most were right. Older releases do not tell their time.
+    pub(super) fn may_trust_wrong_clock(&self) -> bool {
+        self.upgrade.is_some() && self.clocks.were_far_off()
     }
 
     /// Notes how wrong the clocks are.
@@ -132,13 +199,15 @@ impl World {
     pub(super) fn set_clocks_right(&mut self) {
         for server in self.servers.values_mut().filter(|server| server.clock_error != 0) {
             server.clock_error = 0;
+            self.clocks.corrected_at = Some(self.now);
             self.trace.tell(format!("{:?} the clock of server {} is right again", self.now, server.number));
         }
     }
 
     /// Notes the age of a committed message, as it is stored. Before the commit, another message may take its offset.
     pub(super) fn note_age(&mut self, partition: PartitionKey, seen: &Seen) {
-        if let Some(published_at) = self.when_published(&seen.value).filter(|_| self.aging.contains(&partition.stream))
+        if let Some(published_at) =
+            self.when_published(&seen.value).filter(|_| !self.reserved.contains(&partition.stream))
         {
             let by_right_clock = BEGINNING.plus(published_at);
             let clock = if seen.time.plus(HOUR / 2) < by_right_clock {
@@ -150,45 +219,6 @@ impl World {
             };
             self.rules.ages.on_committed(partition, seen.offset, Stamp { published_at, clock });
         }
-    }
-
-    /// Checks the messages that a server has removed from the beginning of a log.
-    pub(super) fn on_let_go(
-        &mut self,
-        number: u64,
-        partition: PartitionKey,
-        offsets: Range<Offset>,
-        may_be_reset: bool,
-    ) -> Result<(), String> {
-        let removed_early = self.clocks.removed_early.entry(partition).or_default();
-        if self.servers[&number].clock_error > 0 {
-            removed_early.insert(offsets.end);
-        }
-        // If a server whose clock was ahead leads later, its followers may start anew where its log begins.
-        if may_be_reset || removed_early.contains(&offsets.end) {
-            return Ok(());
-        }
-        self.trace.tell(format!("{:?} server {number} removes {offsets:?} of {partition}", self.now));
-        // These cases are not checked. A server whose clock is ahead removes messages too early. A damaged log is
-        // cut as soon as the leader has removed the same messages. In a compacted file, the remaining messages may
-        // all be older than the removed ones.
-        let is_excused = !self.aging.contains(&partition.stream)
-            || self.excuses(Excuse::WrongClock, self.servers[&number].clock_error != 0)
-            || self.excuses(Excuse::CompactedAges, self.compacted.contains(&partition.stream))
-            || self.is_rotten(number)
-            || self.is_given_up(partition);
-        let Some(state) = self.furthest_state().filter(|_| !is_excused) else { return Ok(()) };
-        let stream = state.streams().iter().find(|stream| stream.id == partition.stream);
-        let Some(agreed) = stream.and_then(|stream| stream.partition(partition.partition)) else { return Ok(()) };
-        let mut by_age = offsets.start.max(agreed.trimmed_to)..offsets.end;
-        // A server dates a message from the future by its own clock. Only an earlier message with a right time can
-        // show that this clock was behind.
-        let dated = self.rules.ages.first_dated(partition, &by_age);
-        if self.excuses(Excuse::WrongClock, dated > by_age.start && self.clocks.were_behind.contains(&number)) {
-            by_age.start = dated;
-        }
-        let newest = (self.now + SKEW_MAX).saturating_sub(AGE_MAX);
-        self.rules.ages.on_removed(partition, by_age, newest).map_err(|broken| format!("server {number}: {broken}"))
     }
 
     /// Waits until retention must have removed all messages from before the clocks were right, and checks that.

@@ -3,24 +3,21 @@
 
 use std::time::Duration;
 
-use liftbridge_broker::{Balancing, MoveReason};
+use liftbridge_broker::MoveReason;
 use liftbridge_metadata_raft::ClusterState;
 
 use super::World;
-use super::balancing::{MANUAL, check_no_moves};
+use super::balancing::{BALANCING_MAX, check_no_moves};
 use crate::cluster::checkers::{Verdict, check_racks};
 use crate::cluster::server::Server;
 use crate::cluster::settings::BALANCING_DELAY;
 use crate::cluster::words::broker;
 
-/// How long the moves may take that follow a change of the servers.
-const BALANCING_MAX: Duration = Duration::from_secs(90);
 /// A cluster is at rest if it had no move for this time.
 const REST: Duration = BALANCING_DELAY.saturating_mul(2);
 
 impl World {
     pub(super) fn try_dead_server(&mut self) -> Verdict {
-        self.set_balancing(Balancing { is_on: true, ..MANUAL })?;
         // Rebuilding could separate the racks by chance, so they are checked before it too.
         self.wait_until(BALANCING_MAX, |_, state| check_racks(state))?;
         let state = self.agreed()?;

@@ -158,7 +158,7 @@ impl World {
         is_short || !found.damaged.is_empty() || found.seen.iter().any(is_other)
     }
 
-    fn elect_uncleanly(&mut self, stream: &Stream, partition: PartitionId) -> Result<(), String> {
+    pub(super) fn elect_uncleanly(&mut self, stream: &Stream, partition: PartitionId) -> Result<(), String> {
         let partition = PartitionName { stream: stream.name.clone(), stream_id: stream.id, partition };
         self.ask(Command::ElectUnclean(ElectUnclean { partition, to: None }), None).map(drop)
     }
@@ -189,6 +189,11 @@ impl World {
     }
 
     fn check_copy(&self, KeptCopy { server, partition, directory, end }: &KeptCopy) -> Result<(), String> {
+        if self.has_former_replica(*server, directory, *end) {
+            self.count("copies kept after healing");
+            return Ok(());
+        }
+        // If its files were deleted, that was judged then.
         let Some(replica) = self.replica(*server, *partition) else { return Ok(()) };
         let lost = || format!("server {server} has not kept its copy of {partition} up to {end}: {}", replica.shown());
         if replica.sight.offline.as_deref().is_some_and(is_irreconcilable) {

@@ -49,6 +49,7 @@ impl World {
         self.become_well()?;
         self.disturb_consumers_only()?;
         self.become_well()?;
+        self.let_kafka_reach_leaders()?;
         self.let_members_settle()?;
         self.let_messages_grow_old()?;
         if self.try_full_disk()? {
@@ -58,6 +59,15 @@ impl World {
             self.become_well()?;
         }
         if self.try_balancing()? {
+            self.become_well()?;
+        }
+        if self.try_rolling_restart()? {
+            self.become_well()?;
+        }
+        if self.try_odd_server()? {
+            self.become_well()?;
+        }
+        if self.try_deleting_in_absence()? {
             self.become_well()?;
         }
         if self.try_harming_files()? {
@@ -82,7 +92,9 @@ impl World {
             self.become_well()?;
         }
         self.check_upgraded()?;
-        self.check_end()
+        self.check_end()?;
+        // This gives up a partition, after which other rules would be excused.
+        self.try_last_copy()
     }
 
     /// Something that may help a cluster in which no partition for clients has a leader.
@@ -298,6 +310,7 @@ impl World {
             self.rules.activity.check_end(&state)?;
         }
         self.check_states(&state)?;
+        self.check_agreement(&state)?;
         for stream in state.streams().iter() {
             for (id, partition) in stream.numbered_partitions() {
                 let key = PartitionKey { stream: stream.id, partition: id };

@@ -6,13 +6,14 @@ use liftbridge_metadata_raft::{Applied, ClusterEvent, Stream};
 use liftbridge_types::{LeaderEpoch, Offset};
 
 use super::World;
-use crate::cluster::checkers::{Contents, Offsets, check_vouched, members};
+use super::clocks::AGE_MAX;
+use crate::cluster::checkers::{Contents, Offsets, Written, check_vouched, members};
 use crate::cluster::mqtt::is_mqtt_stream;
 use crate::cluster::process::Process;
 use crate::cluster::replica::{Replica, is_irreconcilable};
 use crate::cluster::words::{
-    ACTIVITY, CHECKED, CURSORS, DEAD_LETTERS, Leadership, PartitionKey, QUEUES, Said, TRANSACTIONS, is_output,
-    is_reserved,
+    ACTIVITY, CHECKED, CURSORS, DEAD_LETTERS, DELETIONS, Leadership, PartitionKey, QUEUES, Said, TRANSACTIONS,
+    is_output, is_reserved,
 };
 use crate::read_back::{ReadBack, read};
 
@@ -67,15 +68,17 @@ impl World {
                 self.suspect(number, partition);
                 self.check_output(number, partition)
             }
-            Said::LetGo { partition, offsets, may_be_reset } => {
+            Said::LetGo { partition, offsets, remainder } => {
+                remainder.map_or(Ok(()), |it| self.on_let_go(number, partition, offsets.clone(), it))?;
                 if self.servers[&number].is_short.get() {
                     self.producers.endangered.insert((number, partition));
                 }
                 self.note_log_start(number, partition);
                 self.producers.on_let_go(number, partition, offsets.end);
                 self.suspect(number, partition);
-                self.on_let_go(number, partition, offsets, may_be_reset)
+                Ok(())
             }
+            Said::Removed { partition, holding } => self.on_removed(number, partition, &holding),
             Said::Applied(applied) => self.on_applied(number, &applied),
             Said::Decided { request, outcome } => {
                 self.on_removal_decided(request, &outcome);
@@ -87,9 +90,11 @@ impl World {
 
     fn on_applied(&mut self, number: u64, applied: &Applied) -> Result<(), String> {
         self.rules.agreed.on_applied(number, applied)?;
-        if let Some(state) = self.servers[&number].state() {
-            self.rules.copies.on_known(self.servers[&number].applied(), &state);
+        let state = self.servers[&number].state();
+        if let Some(state) = &state {
+            self.rules.copies.on_known(self.servers[&number].applied(), state);
         }
+        self.note_agreements(number, applied, state.as_ref());
         self.rules.copies.on_applied(number, applied)?;
         self.rules.activity.on_applied(applied);
         for event in &applied.events {
@@ -124,6 +129,9 @@ impl World {
             self.unseen.extend(is_news.then_some(partition));
             return Ok(());
         };
+        for seen in &found.seen {
+            self.rules.last_copies.on_committed(partition, Written { offset: seen.offset, epoch: seen.epoch });
+        }
         if self.is_given_up(partition) {
             return Ok(());
         }
@@ -138,6 +146,7 @@ impl World {
                 Some(TRANSACTIONS) => self.on_name_stored(partition, &seen)?,
                 Some(QUEUES) => self.on_queue_state_stored(&seen)?,
                 Some(CHECKED) => crate::cluster::checkers::Schemas::on_stored(&seen.value)?,
+                Some(DELETIONS) => self.rules.deleted_keys.on_committed(&seen, self.now),
                 Some(DEAD_LETTERS) => self.on_letter_stored(&seen)?,
                 Some(name) if is_mqtt_stream(name) => self.on_mqtt_stored(partition, &seen)?,
                 Some(name) if is_output(name) => self.on_output_stored(partition, &seen)?,
@@ -166,7 +175,7 @@ impl World {
         self.names.insert(stream.id, stream.name.clone());
         if is_reserved(stream.name.as_str()) {
             self.reserved.insert(stream.id);
-        } else if stream.overrides.retention_max_age.is_some() {
+        } else if stream.overrides.retention_max_age == Some(AGE_MAX) {
             self.aging.insert(stream.id);
         }
         if stream.overrides.compact_enabled == Some(true) {
@@ -182,6 +191,9 @@ impl World {
         before: Option<LeaderEpoch>,
     ) -> Result<(), String> {
         self.check_output(number, partition)?;
+        if self.stream_of(partition) == DELETIONS {
+            self.check_deleted_keys(number)?;
+        }
         // The servers' own streams may have the same value more than once.
         if self.reserved.contains(&partition.stream) || self.is_given_up(partition) {
             return Ok(());

@@ -7,10 +7,11 @@ use std::time::Duration;
 use liftbridge_broker::{Balancing, ReplicaChange};
 use liftbridge_commitlog::LogView;
 use liftbridge_metadata_raft::{ClusterState, Command, CreateStream, Partition, ReplicaCount};
-use liftbridge_types::{BrokerId, PartitionId, SettingOverrides, StreamName, Subject};
+use liftbridge_types::{BrokerId, PartitionId, StreamName, Subject};
 
 use super::World;
 use super::balancing::{MANUAL, REQUEST_MAX, check_no_moves};
+use super::retention::without_limits;
 use crate::cluster::checkers::{Verdict, rack_count};
 use crate::cluster::parcel::Parcel;
 use crate::cluster::replica::Replica;
@@ -76,7 +77,7 @@ impl World {
             group: None,
             partitions: 1,
             replicas: ReplicaCount::Exactly(if self.dice.percent(30) { 2 } else { 3 }),
-            overrides: SettingOverrides { retention_max_messages: Some(0), ..SettingOverrides::default() },
+            overrides: without_limits(),
             at: self.servers[&1].wall(self.now),
         });
         self.ask(command, None)?;

@@ -64,6 +64,7 @@ impl Simulated for MqttWorld {
             upgrade: None,
             bucket: None,
             consumers: Vec::new(),
+            deleting: Default::default(),
             members: Members::default(),
             queueing: Queueing::default(),
             registering: Registering::default(),

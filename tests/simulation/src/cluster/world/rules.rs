@@ -2,9 +2,9 @@
 
 use crate::cluster::checkers::producers::{Duplicates, History, SentMessages, Tables};
 use crate::cluster::checkers::{
-    AckedMessages, Ages, AgreedOrder, Bookmarks, Bursts, Changes, DecidedEnds, Decisions, GroupEpochs, Leaders,
-    Memberships, Offsets, OwnCommits, Positions, Processed, PublishedActivity, QueuedMessages, ReadMessages, Replicas,
-    Schemas, Transactions, Watermarks, WholeCopies,
+    AckedMessages, Ages, AgreedOrder, Bookmarks, Bursts, Changes, DecidedEnds, Decisions, DeletedKeys, GroupEpochs,
+    LastCopies, Leaders, Memberships, Offsets, OwnCommits, Positions, Processed, PublishedActivity, QueuedMessages,
+    ReadMessages, Replicas, Schemas, Transactions, Watermarks, WholeCopies,
 };
 
 /// All rules.
@@ -20,9 +20,11 @@ pub(super) struct Rules {
     pub(super) copies: WholeCopies,
     pub(super) decided_ends: DecidedEnds,
     pub(super) decisions: Decisions,
+    pub(super) deleted_keys: DeletedKeys,
     pub(super) duplicates: Duplicates,
     pub(super) groups: GroupEpochs,
     pub(super) history: History,
+    pub(super) last_copies: LastCopies,
     pub(super) leaders: Leaders,
     pub(super) memberships: Memberships,
     pub(super) offsets: Offsets,

@@ -53,6 +53,7 @@ fn log(numbers: &[u64]) -> Records {
             offset,
             sent().record(&Seen {
                 offset,
+                epoch: Default::default(),
                 time: second(at),
                 key: bytes::Bytes::new(),
                 value,

@@ -18,6 +18,8 @@ const SETTLING_MAX: Duration = Duration::from_secs(90);
 const SILENCE_MAX: Duration = Duration::from_secs(25);
 /// The same in a run without accidents, where no server waits for a timeout.
 const CALM_SILENCE_MAX: Duration = Duration::from_secs(2);
+/// A cluster counts as calm after this time without a new leader. It is longer than the balancing delay.
+const CALM: Duration = Duration::from_secs(6);
 const BEATS_PER_JUDGEMENT: usize = 10;
 /// The backlog of a stalled subscriber is twice as large as the memory of a session.
 const BULK_MESSAGES: usize = 32;
@@ -32,6 +34,7 @@ impl World {
         // New values would hide the wrong retained messages that the accidents have left.
         self.settle_with_new_subscribers()?;
         if self.fleet.devices.iter().all(Device::is_idle) {
+            self.await_calm()?;
             self.reconnect_calmly()?;
             self.settle_with_new_subscribers()?;
             self.stall_subscriber()?;
@@ -64,6 +67,20 @@ impl World {
     /// It grows when a fault that was planned earlier strikes after all.
     fn upheaval_count(&self) -> u64 {
         self.lives + self.rules.leaders.count() as u64 + self.fleet.offline_count
+    }
+
+    /// Lets automatic balancing finish. Each leader that it moves later would excuse the rules for a calm cluster.
+    fn await_calm(&mut self) -> Verdict {
+        let end = self.now + SETTLING_MAX;
+        let mut changed_at = self.now;
+        while self.now < end.min(changed_at + CALM) {
+            let before = self.upheaval_count();
+            self.calm_beat()?;
+            if self.upheaval_count() != before {
+                changed_at = self.now;
+            }
+        }
+        Ok(())
     }
 
     fn settle_with_new_subscribers(&mut self) -> Verdict {

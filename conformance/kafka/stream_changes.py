@@ -39,6 +39,7 @@ COMMANDS = {
     "publish": ["@ garbage", "@ garbage --key garbage"],
     "partitions prefer": ["@ 0 b"],
     "partitions elect": ["@ 0 c --yes"],
+    "partitions discard": ["@ 0 c --yes"],
     "queues create": ["letters-to-@ --streams orders --dead-letter @", "jobs-of-@ --streams @"],
     "queues alter": ["mail --dead-letter @"],
     "links mirror": ["other orders --as @"],

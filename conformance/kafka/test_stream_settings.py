@@ -39,6 +39,7 @@ VALUES = {
     "schema-key-check": ["id", "off"],
     "schema-key-subject": ["keys"],
     "schema-failures": ["count", "refuse", "drop"],
+    "delete-retention": TIMES,
 }
 
 

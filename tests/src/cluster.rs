@@ -238,6 +238,12 @@ impl Member {
         self.server = Some(started.expect("a server that waits"));
     }
 
+    /// Starts the server again, with the configuration file of these options.
+    pub async fn restart_with_config(&mut self, options: &Options) {
+        self.options.config.clone_from(&options.config);
+        self.restart().await;
+    }
+
     /// Starts the server again, at the same address.
     pub async fn restart(&mut self) {
         self.server = Some(Server::start_with(&self.data, &self.options).await);

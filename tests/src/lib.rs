@@ -3,10 +3,12 @@
 
 pub mod admin;
 pub mod api;
+pub mod clock;
 pub mod cluster;
 pub mod cluster_test;
 pub mod damage;
 pub mod disks;
+pub mod kafka;
 pub mod misbehaving;
 mod mqtt;
 pub mod nats;

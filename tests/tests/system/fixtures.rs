@@ -258,6 +258,33 @@ async fn the_moves_and_limits_of_level_21_go_on() {
     assert_eq!(admin(&server, &["subscribe", "orders", "--values"]).await.succeeded(), "kept\n");
 }
 
+#[tokio::test]
+async fn the_hole_the_agreed_settings_and_the_removable_tombstones_of_level_23_can_be_read() {
+    let directory = directory_with("housekeeping-v23");
+    let data = directory.path().join("data");
+    let options = Options::default()
+        .with_config("kafka.listen: 127.0.0.1:0")
+        .with_config("streams.retention.max: {age: 0, messages: 1000}");
+    let server = Server::start_with(&data, &options).await;
+    assert_eq!(admin(&server, &["subscribe", "holed", "--values"]).await.succeeded(), "third\nfourth\n");
+    assert_eq!(admin(&server, &["subscribe", "sessions", "--values"]).await.succeeded(), "kept\n");
+    admin(&server, &["cluster", "health"]).await.succeeded();
+    server.stop().await;
+    admin_offline(&["log", "verify", data.to_str().unwrap()]).await.succeeded();
+
+    // The server has written this snapshot from what it has read.
+    let bytes = std::fs::read(damage::files(&data.join("raft/snapshots"), "snapshot").pop().unwrap()).unwrap();
+    let state = v1::MetadataSnapshot::decode(&bytes[SNAPSHOT_HEADER_BYTES..]).unwrap().state.unwrap();
+    assert_eq!(state.agreed_settings.unwrap().changed, ["streams.retention.max.messages"]);
+    let tombstones = |name| {
+        let stream = state.streams.iter().find(|stream| stream.name == name).unwrap();
+        stream.partitions[0].tombstones.clone().unwrap()
+    };
+    assert_eq!(tombstones("sessions").removable_end, 3);
+    assert_eq!(tombstones("later").removable_end, 3);
+    assert_eq!(tombstones("waiting").waiting.unwrap().end, 3);
+}
+
 /// The feature level of each snapshot of the metadata. Commit `bde62f2` starts from a snapshot of level 2 or less.
 fn snapshot_levels(data: &Path) -> BTreeSet<u32> {
     let level = |file: PathBuf| {
@@ -291,21 +318,21 @@ async fn an_upgrade_stays_open_with_manual_and_becomes_final_with_auto() {
     assert_eq!(snapshot_levels(&data), [2].into());
 
     let server = Server::start_with(&data, &auto).await;
-    within("only snapshots of level 22", async {
-        while snapshot_levels(&data) != [22].into() {
+    within("only snapshots of level 23", async {
+        while snapshot_levels(&data) != [23].into() {
             next_check().await;
         }
     })
     .await;
     server.kill().await;
     let server = Server::start_with(&data, &manual).await;
-    assert!(status(&server).await.contains("feature level 22"), "the level never falls");
+    assert!(status(&server).await.contains("feature level 23"), "the level never falls");
     assert!(admin(&server, &["subscribe", "none", "--values"]).await.succeeded().ends_with("held\n"));
 }
 
 #[tokio::test]
 async fn a_new_cluster_is_founded_at_the_level_that_its_founder_offers() {
-    for (finalize, level) in [("manual", 2), ("auto", 22)] {
+    for (finalize, level) in [("manual", 2), ("auto", 23)] {
         let directory = TempDir::new().unwrap();
         let data = directory.path().join("data");
         let options = Options::default().with_config(format!("clustering.upgrade.finalize: {finalize}"));

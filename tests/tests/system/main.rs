@@ -13,6 +13,7 @@ mod encryption;
 mod exactly_once;
 mod fixtures;
 mod group_commands;
+mod housekeeping;
 mod http;
 mod links;
 mod log_tools;

@@ -97,6 +97,7 @@ fn admin_cases() -> Vec<Case> {
         ),
         ("PreferLeader", message!(v1::PreferLeaderRequest { stream: "s" }), &["PreferLeader stream:s"]),
         ("ElectLeader", message!(v1::ElectLeaderRequest { stream: "s" }), &["ElectLeader stream:s"]),
+        ("DiscardCopies", message!(v1::DiscardCopiesRequest { stream: "s" }), &["ElectLeader stream:s"]),
         ("MoveReplicas", message!(v1::MoveReplicasRequest { change: of_stream }), &["MoveReplicas stream:s"]),
         ("MoveReplicas", message!(v1::MoveReplicasRequest { change: of_all }), &["MoveReplicas cluster"]),
         ("DescribeGroup", message!(v1::DescribeGroupRequest { id: "g" }), describe),

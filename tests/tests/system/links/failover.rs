@@ -216,7 +216,8 @@ async fn a_group_that_works_in_both_clusters_keeps_its_position_after_a_rejoin_u
 async fn strays_are_unknown_without_a_link_back_and_those_that_are_gone_are_not_called_published() {
     let (eu, us) = mirrored("--segment-max-bytes 1 --cleaner-interval 1s").await;
     eu.proxy.cut(true);
-    eu.publish("orders", &format!("{} b", "a".repeat(20_000))).await;
+    let second = "b".repeat(8000);
+    eu.publish("orders", &format!("{} {second}", "a".repeat(20_000))).await;
     us.run("links takeover orders --yes").await;
     eu.proxy.cut(false);
     eu.until_state("orders", "refused").await;
@@ -224,11 +225,12 @@ async fn strays_are_unknown_without_a_link_back_and_those_that_are_gone_are_not_
     eu.link("us", &us).await;
     eu.until_output("links strays orders", "0 to 1").await;
 
-    // Each stray has a segment, and so has the rest of the gap. The limit leaves room for all but the first.
+    // Each stray has a segment, and so has the rest of the gap. The limit leaves room for all but the first, and
+    // they fill three quarters of it.
     us.run("streams alter orders --retention-max-bytes 10000").await;
     eu.until_output("links strays orders", "0 to 0 were removed").await;
     assert!(eu.run("links strays orders --publish").await.ends_with("orders/0  1 to 1 were published\n"));
-    us.until_values("orders", "b").await;
+    us.until_values("orders", &second).await;
 }
 
 #[tokio::test]

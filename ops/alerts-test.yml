@@ -497,3 +497,55 @@ tests:
       - {series: 'liftbridge_move_sent_bytes_total{job="liftbridge", instance="b"}', values: 0+0x60}
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[2h])', eval_time: 60m, exp_samples: []}
+
+  - name: one clock is ahead, one is behind, one is unconfirmed, and a server keeps two copies
+    interval: 1m
+    input_series:
+      - {series: 'liftbridge_clock_offset_seconds{job="liftbridge", instance="a"}', values: 3600+0x20}
+      - {series: 'liftbridge_clock_offset_seconds{job="liftbridge", instance="b"}', values: -30+0x20}
+      - {series: 'liftbridge_clock_offset_seconds{job="liftbridge", instance="c"}', values: 0+0x20}
+      - {series: 'liftbridge_clock_confirmed{job="liftbridge", instance="c"}', values: 1+0x20}
+      - {series: 'liftbridge_clock_confirmed{job="liftbridge", instance="d"}', values: 0+0x20}
+      - {series: 'liftbridge_kept_copies{job="liftbridge", instance="a"}', values: 0+0x20}
+      - {series: 'liftbridge_kept_copies{job="liftbridge", instance="c"}', values: 2+0x20}
+    alert_rule_test:
+      - alertname: LiftbridgeClockDiffers
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: liftbridge, instance: a}
+            exp_annotations:
+              summary: The clock of a server differs from those of most servers.
+              description: The clock of a is off by 1h 0m 0s.
+              runbook_url: docs/alerts.md#liftbridgeclockdiffers
+          - exp_labels: {severity: warning, job: liftbridge, instance: b}
+            exp_annotations:
+              summary: The clock of a server differs from those of most servers.
+              description: The clock of b is off by 30s.
+              runbook_url: docs/alerts.md#liftbridgeclockdiffers
+      - alertname: LiftbridgeClockUnconfirmed
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: liftbridge, instance: d}
+            exp_annotations:
+              summary: Too few servers confirm the clock of a server, so nothing expires there.
+              description: "`liftbridge_clock_confirmed` is 0 on d."
+              runbook_url: docs/alerts.md#liftbridgeclockunconfirmed
+      - alertname: LiftbridgeCopiesKept
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: liftbridge, instance: c}
+            exp_annotations:
+              summary: A server keeps messages that their leader lacks, and may have the only copy.
+              description: c keeps the files of 2 former replicas.
+              runbook_url: docs/alerts.md#liftbridgecopieskept
+
+  - name: a small offset, a clock that is soon corrected, and a start raise no alert
+    interval: 1m
+    input_series:
+      - {series: 'liftbridge_clock_offset_seconds{job="liftbridge", instance="a"}', values: -4+0x20}
+      - {series: 'liftbridge_clock_offset_seconds{job="liftbridge", instance="b"}', values: 600 600 0+0x18}
+      - {series: 'liftbridge_clock_offset_seconds{job="liftbridge", instance="c"}', values: NaN NaN 0+0x18}
+      - {series: 'liftbridge_clock_confirmed{job="liftbridge", instance="c"}', values: 0 0 1+0x18}
+      - {series: 'liftbridge_kept_copies{job="liftbridge", instance="a"}', values: 0+0x20}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 20m, exp_samples: []}

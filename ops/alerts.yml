@@ -300,3 +300,30 @@ groups:
           summary: Moves of replicas make no progress.
           description: "{{ $labels.job }} has {{ $value }} moves, and copies nothing."
           runbook_url: docs/alerts.md#liftbridgemovesstuck
+
+      # A server goes by its own clock while that is within 5 seconds of the others.
+      - alert: LiftbridgeClockDiffers
+        expr: abs(liftbridge_clock_offset_seconds) > 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The clock of a server differs from those of most servers.
+          description: "The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}."
+          runbook_url: docs/alerts.md#liftbridgeclockdiffers
+
+      - alert: LiftbridgeClockUnconfirmed
+        expr: liftbridge_clock_confirmed == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Too few servers confirm the clock of a server, so nothing expires there.
+          description: "`liftbridge_clock_confirmed` is {{ $value }} on {{ $labels.instance }}."
+          runbook_url: docs/alerts.md#liftbridgeclockunconfirmed
+
+      - alert: LiftbridgeCopiesKept
+        expr: liftbridge_kept_copies > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A server keeps messages that their leader lacks, and may have the only copy.
+          description: "{{ $labels.instance }} keeps the files of {{ $value }} former replicas."
+          runbook_url: docs/alerts.md#liftbridgecopieskept

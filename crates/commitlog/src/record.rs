@@ -22,7 +22,6 @@ use bytes::Bytes;
 use liftbridge_types::{Header, ORIGIN_HEADER, Offset, TIME_TO_LIVE_HEADER, Timestamp, time_to_live};
 use thiserror::Error;
 
-use crate::batch::{KAFKA_NULL_HEADER, KAFKA_NULL_MARK};
 use crate::codec::{CodecError, Cursor, put_varint, put_varints, varint_bytes, zigzag};
 
 /// The maximum number of headers of a record. The limit protects memory: an encoded header can take two bytes, but a
@@ -242,12 +241,6 @@ impl<'a> RecordParts<'a> {
         headers.extend(origin.map(|(_, it)| Header { name: ORIGIN_HEADER.into(), value: Bytes::copy_from_slice(it) }));
         encode_record(target, usize::MAX, self.offset_delta, self.time_delta, self.key, b"", &headers)
             .expect("it has two headers at most, and may be as long as it is");
-    }
-
-    /// Whether the record is a copy of a Kafka record without a value.
-    pub(crate) fn is_null(self) -> bool {
-        let mark = (KAFKA_NULL_HEADER.as_bytes(), KAFKA_NULL_MARK.as_bytes());
-        self.value.is_empty() && self.headers().any(|header| header == mark)
     }
 
     /// See [`Record::is_remains`].

@@ -79,8 +79,8 @@ pub struct Shard<M: Machine> {
     progress: watch::Sender<Progress>,
     /// Notified when there are new records or an earlier deadline.
     has_work: Notify,
-    /// Its start by both clocks. Sessions must not end because the wall clock jumps. If that clock was not confirmed, the
-    /// machine begins in 1970, so that no stored time is due.
+    /// Its start by both clocks. Sessions must not end because the wall clock jumps. If that clock was not confirmed,
+    /// the machine begins in 1970, so that no stored time is due.
     began_at: Option<Millis>,
     began: Instant,
     /// Whether another machine has to take its place.

@@ -34,7 +34,7 @@ pub trait LeaderLog: Send + Sync {
     fn segments(&self) -> Vec<SegmentSummary>;
     /// Reads some batches from the start of `offsets` on.
     fn read(&self, offsets: Range<Offset>) -> BoxFuture<'_, LogRead>;
-    /// Its files were uploaded in place of all that the archive had of their offsets. This pointer is not committed yet.
+    /// Its files were uploaded in place of what the archive had of their offsets. The pointer is not committed yet.
     fn on_replaced(&self, _pointer: &ArchivePointer) {}
 }
 

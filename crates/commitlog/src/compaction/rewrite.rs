@@ -13,7 +13,7 @@ use std::time::Duration;
 use liftbridge_types::{Offset, Timestamp};
 
 use crate::batch::condenser::{Condenser, Fate};
-use crate::batch::{Batch, BatchHeader, BatchRole};
+use crate::batch::{Batch, BatchError, BatchHeader, BatchRole, KAFKA_NULL_HEADER, KAFKA_NULL_MARK};
 use crate::batch_scanner::{BatchScanner, OFFSETS_IN_SEGMENT_MAX, Scanned};
 use crate::compaction::decisions::Decisions;
 use crate::compaction::newest_keys::NewestKeys;
@@ -74,7 +74,7 @@ impl Rule<'_> {
         let has_expired = || batch.may_expire && record.has_expired(self.append_time(batch, record), self.now);
         match record.key {
             Some(key) if self.keys.is_replaced(key, offset) => Fate::Goes,
-            Some(_) if offset < self.tombstones_end && (record.is_null() || has_expired()) => Fate::Goes,
+            Some(_) if offset < self.tombstones_end && (is_null(record) || has_expired()) => Fate::Goes,
             // Another replica may still have the older value and must learn that it was replaced.
             Some(_) if offset < self.compared_end && has_expired() && !record.is_remains() => Fate::Expires,
             None if has_expired() => Fate::Goes,
@@ -94,6 +94,12 @@ impl Rule<'_> {
         let time = Timestamp::from_nanos(batch.append_time.as_nanos().saturating_add(record.time_delta));
         Timestamp::from_nanos(stored_times.of(time).as_nanos().saturating_sub(record.time_delta))
     }
+}
+
+/// Whether the record is a copy of a Kafka record without a value.
+fn is_null(record: &RecordParts<'_>) -> bool {
+    let mark = (KAFKA_NULL_HEADER.as_bytes(), KAFKA_NULL_MARK.as_bytes());
+    record.value.is_empty() && record.headers().any(|header| header == mark)
 }
 
 /// A new segment that is being written.
@@ -199,19 +205,7 @@ impl<'a> Rewrite<'a> {
                 has_hole = true;
             }
             watch.advance(batch.bytes().len() as u64)?;
-            let batch =
-                if rule.decisions.is_needless_marker(&batch) { batch.header_alone(BatchRole::Plain) } else { batch };
-            let header = batch.header();
-            let rule = rule.for_batch(&batch);
-            let fate = |offset, record: &RecordParts<'_>| rule.fate(header, offset, record);
-            let pushed = match header.is_kafka {
-                _ if rule.decisions.is_aborted(&batch) => {
-                    self.condenser.push(&batch, rule.needs_stamp(header), |_, _| Fate::Goes)
-                }
-                true => self.condenser.push_kafka(&batch, rule.needs_stamp(header), |at, it| rule.keeps_kafka(at, it)),
-                false => self.condenser.push(&batch, rule.needs_stamp(header), fate),
-            };
-            let Ok(dropped) = pushed else { return self.undo(begin) };
+            let Ok(dropped) = self.condense(batch, rule) else { return self.undo(begin) };
             dropped_count += u64::from(dropped);
             if self.output.is_none() && dropped == 0 {
                 self.condenser.clear();
@@ -232,6 +226,22 @@ impl<'a> Rewrite<'a> {
         self.replaces_hole |= has_hole;
         self.replaced.push(Arc::clone(segment));
         Ok(true)
+    }
+
+    /// Adds what stays of a batch, and returns how many of its records go.
+    fn condense(&mut self, batch: Batch, rule: &Rule<'_>) -> Result<u32, BatchError> {
+        let batch =
+            if rule.decisions.is_needless_marker(&batch) { batch.header_alone(BatchRole::Plain) } else { batch };
+        let header = batch.header();
+        let rule = rule.for_batch(&batch);
+        let fate = |offset, record: &RecordParts<'_>| rule.fate(header, offset, record);
+        match header.is_kafka {
+            _ if rule.decisions.is_aborted(&batch) => {
+                self.condenser.push(&batch, rule.needs_stamp(header), |_, _| Fate::Goes)
+            }
+            true => self.condenser.push_kafka(&batch, rule.needs_stamp(header), |at, it| rule.keeps_kafka(at, it)),
+            false => self.condenser.push(&batch, rule.needs_stamp(header), fate),
+        }
     }
 
     /// Creates the new file if there is none, with the first `bytes` bytes of a segment.

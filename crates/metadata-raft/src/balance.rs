@@ -62,7 +62,9 @@ fn better_leader<'a>(
     let leader = partition.leader.as_ref()?;
     let is_stopping = |id| brokers.get(id).is_some_and(|broker| broker.is_stopping);
     let can = |id: &&'a BrokerId| {
-        let is_willing = !brokers.is_spared(id) || is_stopping(leader) && !is_stopping(id);
+        let is_willing = !brokers.is_spared(id)
+            || is_stopping(leader) && !is_stopping(id)
+            || must_lead_without_kafka(partition, brokers, id);
         *id != leader && partition.isr.contains(id) && brokers.is_serving(id) && is_willing
     };
     partition.replicas.first().filter(|id| can(id) && !brokers.is_spared(id)).or_else(|| {
@@ -76,6 +78,16 @@ fn better_leader<'a>(
         let others = partition.replicas.iter().filter(|id| brokers.is_spared(leader) || ends_move(id)).filter(can);
         others.min_by_key(|id| (brokers.is_spared(id), brokers.led_by(id) + given.get(id).copied().unwrap_or(0)))
     })
+}
+
+/// Whether a move can end only if a broker without a Kafka listener leads, and `id` can end it now. Unlike the other
+/// reasons to spare a broker, this one does not pass. All staying replicas must be in sync: otherwise the leaving ones
+/// would remain, and get the leadership back.
+fn must_lead_without_kafka(partition: &Partition, brokers: &Brokers, id: &BrokerId) -> bool {
+    partition.leader.as_ref().is_some_and(|leader| partition.leaving.contains(leader))
+        && !partition.leaving.contains(id)
+        && !brokers.is_impaired(id)
+        && partition.staying().all(|it| partition.isr.contains(it) && brokers.lacks_kafka_listener(it))
 }
 
 #[cfg(test)]

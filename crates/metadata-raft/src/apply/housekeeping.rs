@@ -69,7 +69,7 @@ mod tests {
 
     use super::*;
     use crate::apply::testing::Cluster;
-    use crate::command::{Command, DeleteStream, HOUSEKEEPING_LEVEL, RemoveBroker};
+    use crate::command::{AssignReplicas, Command, DeleteStream, HOUSEKEEPING_LEVEL, RemoveBroker};
     use crate::planner::{PlanOptions, plan};
     use crate::state::{KAFKA_LISTENER_SETTING, RankedSettings};
     use crate::test_commands::{broker, name};
@@ -110,6 +110,24 @@ mod tests {
         let preferred = |number| cluster.partition("s", number).replicas[0].clone();
         assert!((0..6).all(|number| preferred(number) != broker("3")));
         assert_eq!(plan(&cluster.state, &PlanOptions::default()), []);
+    }
+
+    #[test]
+    fn a_move_ends_even_if_its_only_target_lacks_the_kafka_listener() {
+        let mut cluster = cluster_of(3);
+        cluster.create("s", 1, 1);
+        let source = cluster.partition("s", 0).replicas[0].clone();
+        let target = if source == broker("3") { "2" } else { "3" };
+        for server in ["1", "2", "3"] {
+            declare(&mut cluster, server, KAFKA_LISTENER_SETTING, u64::from(server != target));
+        }
+        let partition = cluster.in_sync("s", 0, &[]).partition;
+        cluster.done(Command::AssignReplicas(AssignReplicas { partition, replicas: vec![broker(target)] }));
+        assert!(cluster.state.strayed_leaderships(&source).is_empty(), "the target is not in sync yet");
+        cluster.done(Command::ChangeInSync(cluster.in_sync("s", 0, &[target, source.as_str()])));
+        cluster.done(Command::MoveLeaders(cluster.state.strayed_leaderships(&source)));
+        cluster.check("s", &format!("{target}: {target} / {target}"));
+        assert!(cluster.state.moves().is_empty());
     }
 
     #[test]

@@ -80,7 +80,8 @@ impl Witness {
             let vouching = if stored.is_duplicate { Vouching::Recognising } else { Vouching::Acknowledging };
             self.on_vouched(partition, vouching, stored.offset.plus(count));
         }
-        Some(Origin { server: self.server, partition, epoch: replica.leader_epoch })
+        let committed_end = replica.published_state().seen().high_watermark;
+        Some(Origin { server: self.server, partition, epoch: replica.leader_epoch, committed_end })
     }
 
     /// The server promises something that depends on its having all records of a partition before `end`.

@@ -110,6 +110,8 @@ pub(super) struct Origin {
     pub(super) server: u64,
     pub(super) partition: PartitionKey,
     pub(super) epoch: LeaderEpoch,
+    /// Its high watermark at the answer. If its power fails later in that turn, nothing else tells the world of it.
+    pub(super) committed_end: Offset,
 }
 
 /// The answer to a request about the position of a group.

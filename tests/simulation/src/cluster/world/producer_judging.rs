@@ -97,8 +97,9 @@ impl World {
     fn on_recognised(&mut self, request: &Request, origin: Origin, first: Offset) -> Result<(), String> {
         let (partition, offsets) = (origin.partition, first..first.plus(request.parcel.count().into()));
         let shown = self.replica(origin.server, partition).and_then(Replica::committed_end);
-        let committed_end = shown.filter(|_| origin.server == request.server);
-        check_committed_first(&offsets, committed_end.unwrap_or_else(|| self.rules.watermarks.highest(partition)))?;
+        let shown = shown.filter(|_| origin.server == request.server);
+        let known = shown.unwrap_or_else(|| self.rules.watermarks.highest(partition));
+        check_committed_first(&offsets, known.max(origin.committed_end))?;
         for offset in (0..request.parcel.count()).map(|index| first.plus(index.into())) {
             if let Some(value) = self.committed_or_led(origin, offset, true)? {
                 self.rules.acked.on_duplicate(partition, origin.epoch, offset, &value);

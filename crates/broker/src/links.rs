@@ -89,7 +89,7 @@ impl LinkCalls<'_> {
     }
 
     /// Keeps the tombstones of a partition led here until this link has copied them. The caller reports
-    /// how far the link has come.
+    /// how far the link has come. A mirror may never have got the tombstones before `inherited_end`.
     ///
     /// # Errors
     /// See [`TrackCopyError`].
@@ -99,8 +99,9 @@ impl LinkCalls<'_> {
         partition: (StreamId, PartitionId),
         link: CopyingLink<'_>,
         start: CopyStart,
+        inherited_end: Offset,
     ) -> Result<CopyProgress, TrackCopyError> {
-        self.node.track_copy(partition, link, start).await
+        self.node.track_copy(partition, link, start, inherited_end).await
     }
 
     /// Whether streams can be encrypted here.

@@ -20254,6 +20254,9 @@ pub struct CopyPiece {
     /// Older servers send none. While messages cannot travel, a piece without offsets brings them.
     #[prost(message, optional, tag = "13")]
     pub ends: ::core::option::Option<SourceEnds>,
+    /// The source may lack the tombstones before this offset. A mirror gets it with its first offsets at the latest.
+    #[prost(uint64, tag = "14")]
+    pub tombstones_end: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CopyStop {
@@ -20679,6 +20682,9 @@ pub struct StoredPartition {
     /// In partition 0 of a restored stream. It counts until the stream has an entry of its own.
     #[prost(message, optional, tag = "13")]
     pub restored_history: ::core::option::Option<MergeHistory>,
+    /// The source had given up the tombstones before this offset when the mirror copied those offsets.
+    #[prost(uint64, tag = "14")]
+    pub inherited_tombstones_end: u64,
 }
 /// What a takeover has found in one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -14,7 +14,7 @@ use thiserror::Error;
 use crate::housekeeping_state::CopyProgress;
 use crate::node::Node;
 use crate::peers::calls::AskCompacted;
-use crate::rules::tombstones::{COPIES_MAX, TombstoneFacts, may_advance, next_state, waits_for};
+use crate::rules::tombstones::{COPIES_MAX, TombstoneFacts, may_advance, missed_end, next_state, waits_for};
 use crate::streams::LocalStream;
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -97,10 +97,14 @@ impl Node {
         self.replicas.streams.get_by_id(stream)?.partition(partition)?.leading_replica().cloned()
     }
 
-    fn candidate(&self, stream: &LocalStream, replica: &Partition) -> Option<Candidate> {
+    /// `None` if the stream keeps its tombstones.
+    fn delete_retention_of(&self, stream: &LocalStream) -> Option<Duration> {
         let delete_retention = stream.settings.topic_configs.delete_retention();
-        let delete_retention =
-            delete_retention.filter(|_| stream.settings.compact_enabled && !self.is_merged_into(stream));
+        delete_retention.filter(|_| stream.settings.compact_enabled && !self.is_merged_into(stream))
+    }
+
+    fn candidate(&self, stream: &LocalStream, replica: &Partition) -> Option<Candidate> {
+        let delete_retention = self.delete_retention_of(stream);
         let has_removed = replica.published_state().tombstones_end() > Offset::ZERO;
         if delete_retention.is_none() && !has_removed {
             return None;
@@ -180,6 +184,7 @@ impl Node {
         key: LogKey,
         link: CopyingLink<'_>,
         start: CopyStart,
+        inherited_end: Offset,
     ) -> Result<CopyProgress, TrackCopyError> {
         let CopyingLink { cluster_id, target_stream } = link;
         let name = String::from_iter(format!("{cluster_id}/{target_stream}").chars().take(LINK_NAME_CHARS_MAX));
@@ -193,11 +198,13 @@ impl Node {
         };
         let before: Arc<Tombstones> = recorded();
         let (CopyStart::Empty(next) | CopyStart::After(next)) = start;
-        let has_missed = next.max(replica.status().log_start) < before.removable_end;
+        // A stream that keeps its tombstones records no links, so it would refuse a first copy that was interrupted.
+        let inherited_end = if self.delete_retention_of(&stream).is_some() { inherited_end } else { Offset::ZERO };
+        let missed = missed_end(&before, inherited_end, next.max(replica.status().log_start));
         // All links of older releases have one name, so the record may be that of another one.
         let is_first_copy = !cluster_id.is_empty() && waits_for(&before, &name, next);
-        if has_missed && !is_first_copy && matches!(start, CopyStart::After(_)) {
-            return Err(TrackCopyError::MissedTombstones(before.removable_end));
+        if let Some(end) = missed.filter(|_| !is_first_copy && matches!(start, CopyStart::After(_))) {
+            return Err(TrackCopyError::MissedTombstones(end));
         }
         let progress = CopyProgress::default();
         progress.advance(next);

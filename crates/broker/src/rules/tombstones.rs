@@ -54,6 +54,13 @@ pub(crate) fn waits_for(state: &Tombstones, name: &str, next: Offset) -> bool {
     state.copies.get(name).is_some_and(|recorded| recorded.end <= next)
 }
 
+/// The end of the tombstones that the log may lack, if a link at `next` has not reached it. A mirror also lacks those
+/// before `inherited_end`, which its source had given up before it copied their offsets.
+pub(crate) fn missed_end(state: &Tombstones, inherited_end: Offset, next: Offset) -> Option<Offset> {
+    let end = state.removable_end.max(inherited_end);
+    (next < end).then_some(end)
+}
+
 /// The state to commit. `None` if nothing has changed that is worth a command.
 pub(crate) fn next_state(before: &Tombstones, facts: TombstoneFacts) -> Option<Tombstones> {
     let mut after = before.clone();
@@ -150,6 +157,16 @@ mod tests {
         assert!(waits_for(state, "east", Offset::new(20)));
         assert_eq!(step(state, 24, 80, Some((90, 24))), 80);
         assert!(!waits_for(state, "east", Offset::new(60)));
+    }
+
+    #[test]
+    fn a_link_also_misses_the_tombstones_that_a_mirror_has_never_got() {
+        let state = Tombstones { removable_end: Offset::new(50), ..Tombstones::default() };
+        let missed = |inherited_end, next| missed_end(&state, Offset::new(inherited_end), Offset::new(next));
+        assert_eq!(missed(0, 49), Some(Offset::new(50)));
+        assert_eq!(missed(0, 50), None);
+        assert_eq!(missed(80, 50), Some(Offset::new(80)));
+        assert_eq!(missed(80, 80), None);
     }
 
     #[test]

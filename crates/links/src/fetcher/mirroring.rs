@@ -76,6 +76,7 @@ impl Fetcher {
             let batches = verified_batches(received, *end, bytes_max)?;
             let next = Offset::new(received.piece.next);
             self.save_gaps(&received.piece).await?;
+            self.save_tombstones_end(&received.piece).await?;
 
             // A piece with offsets and no batches says that the source has lost them.
             if batches.is_empty() && next > *end {
@@ -148,6 +149,18 @@ impl Fetcher {
             .links
             .update_partition_state(&self.stream, self.assignment.partition, |it| it.gaps.clone_from(&piece.gaps))
             .await?)
+    }
+
+    /// Saves which tombstones this log will lack, before it has their offsets. A mirror of this mirror may still have
+    /// the values that they have deleted.
+    async fn save_tombstones_end(&self, piece: &CopyPiece) -> Result<(), CopyStatus> {
+        if piece.tombstones_end <= piece.start {
+            return Ok(());
+        }
+        let raise = |state: &mut PartitionState| {
+            state.stored.inherited_tombstones_end = state.stored.inherited_tombstones_end.max(piece.tombstones_end);
+        };
+        Ok(self.links.update_partition_state(&self.stream, self.assignment.partition, raise).await?)
     }
 
     async fn store(&self, pending: &mut Vec<(&ReceivedPiece, Vec<Batch>)>) -> Result<(), CopyStatus> {

@@ -236,7 +236,7 @@ impl Sender {
             None if want.from_start => led.status().log_start,
             None => self.compare(want, &stream, &led).await?,
         };
-        if let Err(status) = self.keep_tombstones(want, &led, next).await {
+        if let Err(status) = self.keep_tombstones(want, &stream, &led, next).await {
             return Err(CopyStop { gaps: self.links.partition_state(&stream, led.id().1).gaps, ..status.into() });
         }
         // It tells the caller that the logs agree.
@@ -362,6 +362,7 @@ impl Sender {
             slot: want.slot,
             is_encrypted: self.links.is_encrypted(stream.name()),
             deleted_before: self.links.deleted_before(want, stream, led.id().1).get(),
+            tombstones_end: self.tombstones_end(want, stream, led, &offsets).get(),
             start,
             next,
             end: end.get(),

@@ -1,30 +1,59 @@
 //! Makes a source keep its tombstones until a link has stored them. Otherwise a deleted key would stay in the copy.
 
+use std::ops::Range;
+
 use liftbridge_broker::{CopyStart, CopyingLink, LedPartition, TrackCopyError};
 use liftbridge_proto::v1::{CopyStored, CopyWant};
 use liftbridge_types::Offset;
 
 use super::Sender;
 use crate::state::{CopyStatus, State, waiting};
+use crate::stored::Stream;
 
 impl Sender {
     /// Has the partition keep its tombstones from `next` on, until the caller has stored them.
     pub(super) async fn keep_tombstones(
         &self,
         want: &CopyWant,
+        stream: &Stream,
         led: &LedPartition,
         next: Offset,
     ) -> Result<(), CopyStatus> {
         let has_messages = want.mark.is_some() && want.after_time.is_none();
         let start = if has_messages { CopyStart::After(next) } else { CopyStart::Empty(next) };
         let link = CopyingLink { cluster_id: &self.caller_cluster_id, target_stream: &want.target_stream };
-        let tracked = self.links.local().track_copy(led.id(), link, start).await;
+        let inherited_end = self.inherited_end(stream, led);
+        let tracked = self.links.local().track_copy(led.id(), link, start, inherited_end).await;
         let progress = tracked.map_err(|error| match error {
             TrackCopyError::MissedTombstones(_) => State::Parted.because(error),
             TrackCopyError::NotRecorded => waiting(error),
         })?;
         self.progress.lock().insert(want.slot, progress);
         Ok(())
+    }
+
+    /// The offset before which this log may lack tombstones, for a piece with these offsets. It is zero after the
+    /// first piece that has any, so that the others decode nothing.
+    pub(super) fn tombstones_end(
+        &self,
+        want: &CopyWant,
+        stream: &Stream,
+        led: &LedPartition,
+        offsets: &Range<Offset>,
+    ) -> Offset {
+        if !offsets.is_empty() && offsets.start.get() != want.next {
+            return Offset::ZERO;
+        }
+        let own_end = self.links.local().state(|state| {
+            let present = state.streams().get(stream.name()).filter(|it| it.id == stream.agreed.id)?;
+            Some(present.partition(led.id().1)?.tombstones_end())
+        });
+        own_end.unwrap_or_default().max(self.inherited_end(stream, led))
+    }
+
+    /// The offset before which this log, as a mirror, may never have got the tombstones of its own source.
+    fn inherited_end(&self, stream: &Stream, led: &LedPartition) -> Offset {
+        Offset::new(self.links.partition_state(stream, led.id().1).stored.inherited_tombstones_end)
     }
 
     /// Takes in how far the caller has come, and which slots it has stopped.

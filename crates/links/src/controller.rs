@@ -163,6 +163,8 @@ impl LinkController {
         let stored = &self.link.stored;
         let patterns = stored.mirrors.iter().chain(&stored.merges).map(|it| &it.pattern);
         let names = streams.iter().flat_map(|it| it.watched_in(&stored.cluster_id)).map(|it| &it.stream);
+        // A takeover there may have an output that no pattern here names.
+        let names = names.chain(self.positions.named_outputs());
         let patterns = Vec::from_iter(BTreeSet::from_iter(patterns.chain(names)).into_iter().cloned());
 
         let is_known = self

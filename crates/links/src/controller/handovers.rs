@@ -119,4 +119,13 @@ impl LinkController {
     pub(super) fn is_mirror_of_this_cluster(&self, name: &str) -> bool {
         self.described(name).is_some_and(|theirs| theirs.source_cluster == self.links.broker.cluster_id())
     }
+
+    /// Whether a stream here mirrors `name` of the other cluster by now, or may be about to. A takeover demotes each
+    /// stream by itself, so a round can begin when it has reached only some of them.
+    pub(super) fn may_soon_mirror(&self, name: &str) -> bool {
+        let was_asked_for = self.last_describe.as_ref().is_some_and(|last| last.patterns.iter().any(|it| it == name));
+        let Some(theirs) = self.described(name) else { return !was_asked_for };
+        theirs.rival_cluster == self.links.broker.cluster_id()
+            || self.watched_streams().iter().filter_map(|own| self.source_of(own)).any(|it| it.name == name)
+    }
 }

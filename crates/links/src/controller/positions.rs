@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use liftbridge_broker::{CommittedOffsets, FoundPositions, PositionKind, Positions, QueueDefinition};
+use liftbridge_broker::{CommittedOffsets, FoundPositions, Outputs, PositionKind, Positions, QueueDefinition};
 use liftbridge_proto::v1::stored_stream::Handover;
 use liftbridge_proto::v1::{LinkAnswer, LinkQuestion, PositionsRequest};
 use liftbridge_types::internal_streams::SCHEMAS;
@@ -22,7 +22,7 @@ use self::obstacles::Obstacles;
 use self::replays::ReplaySync;
 use super::LinkController;
 use crate::Links;
-use crate::group_names::label;
+use crate::group_names::{HIDDEN_OUTPUT, label};
 use crate::rules::outputs::{Ends, HeldPositions};
 use crate::rules::switches::is_switching;
 use crate::source::{positions_from_wire, positions_request};
@@ -104,6 +104,17 @@ enum Queues {
 }
 
 impl PositionSync {
+    /// The streams in the other cluster that its jobs are known to write to.
+    pub(super) fn named_outputs(&self) -> BTreeSet<&String> {
+        let mut all = BTreeSet::new();
+        for group in &self.theirs.groups {
+            if let Outputs::Streams(names) = &group.outputs {
+                all.extend(names.iter().filter(|name| name.as_str() != HIDDEN_OUTPUT));
+            }
+        }
+        all
+    }
+
     fn set_targets(&mut self, targets: Targets) {
         // A reset gives a mirror a new id, and after a handover its groups may have worked here.
         let state_of = |stream: &Stream| (stream.agreed.id, stream.stored.mirrored.is_some(), stream.stored.generation);

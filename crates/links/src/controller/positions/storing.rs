@@ -128,8 +128,10 @@ impl LinkController {
             output_ends.insert(name, ends.collect());
         }
         // The mirror of a new output does not exist yet, and one whose source was created again copies nothing.
-        for name in theirs.iter().flat_map(|group| self.uncopied_outputs(group)) {
-            if name != HIDDEN_OUTPUT && takes_name(&self.link.stored.mirrors, name) {
+        // A former source gets its mirrors by a takeover, and needs no pattern.
+        let uncopied = BTreeSet::from_iter(theirs.iter().flat_map(|group| self.uncopied_outputs(group)));
+        for name in uncopied {
+            if name != HIDDEN_OUTPUT && (takes_name(&self.link.stored.mirrors, name) || self.may_soon_mirror(name)) {
                 output_ends.insert(name.clone(), Vec::new());
             }
         }

@@ -109,7 +109,10 @@ impl Node {
         if delete_retention.is_none() && !has_removed {
             return None;
         }
-        let seen = Some(replica.published_state().seen()).filter(|seen| seen.leads && !replica.is_paused())?;
+        let seen = replica.published_state().seen();
+        if !seen.leads || replica.is_paused() {
+            return None;
+        }
         let partition = replica.route().partition;
         let key = (stream.id, partition);
         let now = self.replicas.clock.now();

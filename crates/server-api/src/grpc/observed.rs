@@ -27,7 +27,8 @@ pub(super) struct Observed {
 impl Observed {
     pub(super) fn begin(rpc: &'static str, metadata: &MetadataMap, extensions: &Extensions) -> Self {
         let span = liftbridge_trace::tracer().filter(|_| TRACED.contains(&rpc)).and_then(|tracer| {
-            let (parent, method) = (carried(metadata.as_ref())?, || format!("proto.API/{rpc}"));
+            let parent = carried(metadata.as_ref())?;
+            let method = || format!("proto.API/{rpc}");
             let mut span = tracer.begin(Some(parent), Kind::Server, method)?;
             span.set(names::RPC_SYSTEM, "grpc");
             span.set(names::RPC_METHOD, method().as_str());

@@ -310,7 +310,8 @@ impl Parts {
                 mqtt.serve(&broker, gate.clone(), MQTT_CONNECTIONS_MAX);
             }
             let (peers, witness, outbox) = (Arc::clone(&self.peers), Arc::clone(&self.witness), self.outbox.clone());
-            let (broker, kafka) = (broker.clone(), kafka.map(Arc::new));
+            let broker = broker.clone();
+            let kafka = kafka.map(Arc::new);
             let (dialer, config) = linked.map(|it| (it.dialer, it.config)).unzip();
             let links = Links::new(broker.clone(), config.unwrap_or_default(), dialer.clone());
             if dialer.is_some() {

@@ -10,5 +10,5 @@ mod tombstones;
 pub(crate) use clocks::{compare_clocks, keep_comparing_clocks};
 pub(crate) use kept_copies::check_kept_copies;
 pub(crate) use settings::{declare_settings, keep_settings_declared};
-pub use tombstones::{CopyStart, CopyingLink, TrackCopyError};
+pub use tombstones::{CopyStart, CopyingLink, TrackLinkError};
 pub(crate) use tombstones::{keep_erasing_journal, remove_tombstones};

@@ -12,7 +12,7 @@ use liftbridge_types::{ArchivePointer, Offset, Place, Timestamp};
 use parking_lot::Mutex;
 
 use crate::rules::kept_copies::CopyContent;
-use crate::rules::tombstones::{COPIES_MAX, COPY_ABSENCE_MAX};
+use crate::rules::tombstones::{LINK_ABSENCE_MAX, TRACKED_LINKS_MAX};
 
 /// The files of a former replica, and what is known about them.
 #[derive(Clone, Debug)]
@@ -50,9 +50,9 @@ impl KeptCopies {
 
 /// How far one link has copied one partition. The link counts as connected while a clone of this exists.
 #[derive(Clone, Debug, Default)]
-pub struct CopyProgress(Arc<AtomicU64>);
+pub struct LinkProgress(Arc<AtomicU64>);
 
-impl CopyProgress {
+impl LinkProgress {
     /// The link has committed everything before `end`.
     pub fn advance(&self, end: Offset) {
         self.0.fetch_max(end.get(), Ordering::Relaxed);
@@ -66,7 +66,7 @@ impl CopyProgress {
 /// The connections of one link to one partition.
 #[derive(Debug)]
 struct ServedLink {
-    connections: Vec<CopyProgress>,
+    connections: Vec<LinkProgress>,
     seen_at: Timestamp,
 }
 
@@ -76,12 +76,12 @@ pub(crate) struct ServedLinks(Mutex<BTreeMap<LogKey, BTreeMap<String, ServedLink
 
 impl ServedLinks {
     /// A link begins to copy.
-    pub(crate) fn add(&self, partition: LogKey, name: &str, progress: &CopyProgress, now: Timestamp) {
+    pub(crate) fn add(&self, partition: LogKey, name: &str, progress: &LinkProgress, now: Timestamp) {
         let mut all = self.0.lock();
         let links = all.entry(partition).or_default();
-        if links.len() < COPIES_MAX || links.contains_key(name) {
+        if links.len() < TRACKED_LINKS_MAX || links.contains_key(name) {
             let link = links.entry(name.to_owned()).or_insert(ServedLink { connections: Vec::new(), seen_at: now });
-            link.connections.retain(CopyProgress::is_connected);
+            link.connections.retain(LinkProgress::is_connected);
             link.connections.push(progress.clone());
             link.seen_at = now;
         }
@@ -91,11 +91,11 @@ impl ServedLinks {
     pub(crate) fn progress(&self, partition: LogKey, now: Timestamp) -> BTreeMap<String, TimedEnd> {
         let mut all = self.0.lock();
         let Some(links) = all.get_mut(&partition) else { return BTreeMap::new() };
-        for link in links.values_mut().filter(|it| it.connections.iter().any(CopyProgress::is_connected)) {
-            link.connections.retain(CopyProgress::is_connected);
+        for link in links.values_mut().filter(|it| it.connections.iter().any(LinkProgress::is_connected)) {
+            link.connections.retain(LinkProgress::is_connected);
             link.seen_at = now;
         }
-        links.retain(|_, link| now.since(link.seen_at) < COPY_ABSENCE_MAX);
+        links.retain(|_, link| now.since(link.seen_at) < LINK_ABSENCE_MAX);
         let progress_of = |(id, link): (&String, &ServedLink)| {
             let end = link.connections.iter().map(|it| it.0.load(Ordering::Relaxed)).min()?;
             Some((id.clone(), TimedEnd { end: Offset::new(end), at: link.seen_at }))

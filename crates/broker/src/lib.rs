@@ -131,8 +131,8 @@ pub use errors::{
 };
 pub use external_subscribers::{AckInbox, ExternalSubscribers, InboxAcks, OutboundMessage};
 pub use follow::TransferPace;
-pub use housekeeping::{CopyStart, CopyingLink, TrackCopyError};
-pub use housekeeping_state::CopyProgress;
+pub use housekeeping::{CopyStart, CopyingLink, TrackLinkError};
+pub use housekeeping_state::LinkProgress;
 pub use inflows::Copier;
 pub use kafka::{AdvertiseError, KafkaNode};
 pub use liftbridge_coordinator::{CoordinatorError, Holdings, SharedTable, SharedTables, TableUse, WARNING_PREFIX};

@@ -31,8 +31,8 @@ pub use self::queue_states::CopiedState;
 pub use self::replays::{QueueReplays, ReplaysCopy, ReplaysOutcome, SharedLetters};
 use crate::broker::LinkCalls;
 use crate::errors::{LinkError, LinkRefusal};
-use crate::housekeeping::{CopyStart, CopyingLink, TrackCopyError};
-use crate::housekeeping_state::CopyProgress;
+use crate::housekeeping::{CopyStart, CopyingLink, TrackLinkError};
+use crate::housekeeping_state::LinkProgress;
 use crate::inflows::{Copier, set_inflow_text};
 use crate::link_service::LinkService;
 use crate::node::Node;
@@ -92,16 +92,16 @@ impl LinkCalls<'_> {
     /// how far the link has come. A mirror may never have got the tombstones before `inherited_end`.
     ///
     /// # Errors
-    /// See [`TrackCopyError`].
+    /// See [`TrackLinkError`].
     #[boxed]
-    pub async fn track_copy(
+    pub async fn track_link(
         self,
         partition: (StreamId, PartitionId),
         link: CopyingLink<'_>,
         start: CopyStart,
         inherited_end: Offset,
-    ) -> Result<CopyProgress, TrackCopyError> {
-        self.node.track_copy(partition, link, start, inherited_end).await
+    ) -> Result<LinkProgress, TrackLinkError> {
+        self.node.track_link(partition, link, start, inherited_end).await
     }
 
     /// Whether streams can be encrypted here.

@@ -11,10 +11,10 @@ use liftbridge_partition::{LogKey, Partition};
 use liftbridge_types::{BrokerId, Offset};
 use thiserror::Error;
 
-use crate::housekeeping_state::CopyProgress;
+use crate::housekeeping_state::LinkProgress;
 use crate::node::Node;
 use crate::peers::calls::AskCompacted;
-use crate::rules::tombstones::{COPIES_MAX, TombstoneFacts, may_advance, missed_end, next_state, waits_for};
+use crate::rules::tombstones::{TRACKED_LINKS_MAX, TombstoneFacts, may_advance, missed_end, next_state, waits_for};
 use crate::streams::LocalStream;
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -43,7 +43,7 @@ pub enum CopyStart {
 
 /// Why a link cannot copy a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum TrackCopyError {
+pub enum TrackLinkError {
     /// Deleted keys would stay in the copy.
     #[error(
         "the source has removed tombstones before offset {0} that this copy lacks, so deleted keys would stay here"
@@ -182,18 +182,18 @@ impl Node {
     }
 
     /// Keeps the tombstones of a partition led here until this link has copied them.
-    pub(crate) async fn track_copy(
+    pub(crate) async fn track_link(
         &self,
         key: LogKey,
         link: CopyingLink<'_>,
         start: CopyStart,
         inherited_end: Offset,
-    ) -> Result<CopyProgress, TrackCopyError> {
+    ) -> Result<LinkProgress, TrackLinkError> {
         let CopyingLink { cluster_id, target_stream } = link;
         let name = String::from_iter(format!("{cluster_id}/{target_stream}").chars().take(LINK_NAME_CHARS_MAX));
         let (stream_id, partition) = key;
-        let stream = self.replicas.streams.get_by_id(stream_id).ok_or(TrackCopyError::NotRecorded)?;
-        let replica = self.led_replica(key).ok_or(TrackCopyError::NotRecorded)?;
+        let stream = self.replicas.streams.get_by_id(stream_id).ok_or(TrackLinkError::NotRecorded)?;
+        let replica = self.led_replica(key).ok_or(TrackLinkError::NotRecorded)?;
         let recorded = || {
             let state = self.member.metadata.state();
             let agreed = state.streams().get(stream.name.as_str()).and_then(|agreed| agreed.partition(partition));
@@ -207,14 +207,14 @@ impl Node {
         // All links of older releases have one name, so the record may be that of another one.
         let is_first_copy = !cluster_id.is_empty() && waits_for(&before, &name, next);
         if let Some(end) = missed.filter(|_| !is_first_copy && matches!(start, CopyStart::After(_))) {
-            return Err(TrackCopyError::MissedTombstones(end));
+            return Err(TrackLinkError::MissedTombstones(end));
         }
-        let progress = CopyProgress::default();
+        let progress = LinkProgress::default();
         progress.advance(next);
         self.served_links.add(key, &name, &progress, self.replicas.clock.now());
 
         // The next leader has to know of the link too, before the link has any value.
-        let has_room = before.copies.len() < COPIES_MAX || before.copies.contains_key(&name);
+        let has_room = before.copies.len() < TRACKED_LINKS_MAX || before.copies.contains_key(&name);
         if !waits_for(&before, &name, next)
             && has_room
             && let Some(mut candidate) = self.candidate(&stream, &replica)
@@ -222,7 +222,7 @@ impl Node {
             candidate.facts.compacted_end = Offset::ZERO;
             self.advance_tombstones(vec![candidate]).await;
             if !waits_for(&recorded(), &name, next) {
-                return Err(TrackCopyError::NotRecorded);
+                return Err(TrackLinkError::NotRecorded);
             }
         }
         Ok(progress)

@@ -13,11 +13,11 @@ use liftbridge_types::{Offset, Timestamp};
 
 /// A source does not learn that a link was removed. So it waits this long for a link that it does not see. If the link
 /// returns later, it is told what it has missed.
-pub(crate) const COPY_ABSENCE_MAX: Duration = Duration::from_hours(7 * 24);
+pub(crate) const LINK_ABSENCE_MAX: Duration = Duration::from_hours(7 * 24);
 /// How often the metadata notes that a link is still there.
-const COPY_REFRESH_INTERVAL: Duration = Duration::from_hours(24);
+const LINK_REFRESH_INTERVAL: Duration = Duration::from_hours(24);
 /// The most links for which a partition keeps its tombstones. Any reader can name one.
-pub(crate) const COPIES_MAX: usize = 32;
+pub(crate) const TRACKED_LINKS_MAX: usize = 32;
 
 /// What a leader knows about its partition.
 #[derive(Clone, Debug)]
@@ -41,7 +41,7 @@ pub(crate) fn may_advance(before: &Tombstones, facts: &TombstoneFacts) -> bool {
     let is_due = |waiting: TimedEnd| facts.now.since(waiting.at) >= delete_retention;
     let holds_back = |(name, recorded): (&String, &TimedEnd)| {
         let link = facts.copies.get(name).unwrap_or(recorded);
-        link.end <= before.removable_end && facts.now.since(link.at) < COPY_ABSENCE_MAX
+        link.end <= before.removable_end && facts.now.since(link.at) < LINK_ABSENCE_MAX
     };
     let can_pass =
         |waiting| is_due(waiting) && facts.archived_end > before.removable_end && !before.copies.iter().any(holds_back);
@@ -67,11 +67,11 @@ pub(crate) fn next_state(before: &Tombstones, facts: TombstoneFacts) -> Option<T
     let may_advance = may_advance(before, &facts);
     let TombstoneFacts { now, log_end, compacted_end, archived_end, copies, .. } = facts;
     for (name, progress) in copies {
-        if after.copies.len() < COPIES_MAX || after.copies.contains_key(&name) {
+        if after.copies.len() < TRACKED_LINKS_MAX || after.copies.contains_key(&name) {
             after.copies.insert(name, progress);
         }
     }
-    after.copies.retain(|_, progress| now.since(progress.at) < COPY_ABSENCE_MAX);
+    after.copies.retain(|_, progress| now.since(progress.at) < LINK_ABSENCE_MAX);
 
     if log_end < before.removable_end.max(before.waiting.map_or(Offset::ZERO, |waiting| waiting.end)) {
         // An unclean election has given up those offsets, and new messages get them.
@@ -87,7 +87,7 @@ pub(crate) fn next_state(before: &Tombstones, facts: TombstoneFacts) -> Option<T
 
     let is_recorded = |(name, progress): (&String, &TimedEnd)| {
         let recorded = before.copies.get(name);
-        recorded.is_some_and(|it| it.end <= progress.end && progress.at.since(it.at) < COPY_REFRESH_INTERVAL)
+        recorded.is_some_and(|it| it.end <= progress.end && progress.at.since(it.at) < LINK_REFRESH_INTERVAL)
     };
     let has_same_copies = after.copies.len() == before.copies.len() && after.copies.iter().all(is_recorded);
     (after.removable_end != before.removable_end || after.waiting != before.waiting || !has_same_copies)

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use liftbridge_auth::{Action, Authorized, Limit};
-use liftbridge_broker::{CopyProgress, LedPartition, NotLed, ReadClient, ReadFailure, ReadOutcome};
+use liftbridge_broker::{LedPartition, LinkProgress, NotLed, ReadClient, ReadFailure, ReadOutcome};
 use liftbridge_commitlog::{Batch, BatchError, BatchRole};
 use liftbridge_gate::{Caller, Meter, Need};
 use liftbridge_pool::Claim;
@@ -55,7 +55,7 @@ struct Sender {
     /// The caller's own cluster. Empty if it has an older release, which does not report what it has stored.
     caller_cluster_id: String,
     /// How far each slot is copied.
-    progress: parking_lot::Mutex<HashMap<u64, CopyProgress>>,
+    progress: parking_lot::Mutex<HashMap<u64, LinkProgress>>,
     /// How many bytes of batches the caller has allowed since the call began. It never falls.
     credit: watch::Sender<u64>,
     send_state: Mutex<SendState>,

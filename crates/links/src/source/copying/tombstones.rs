@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use liftbridge_broker::{CopyStart, CopyingLink, LedPartition, TrackCopyError};
+use liftbridge_broker::{CopyStart, CopyingLink, LedPartition, TrackLinkError};
 use liftbridge_proto::v1::{CopyStored, CopyWant};
 use liftbridge_types::Offset;
 
@@ -23,10 +23,10 @@ impl Sender {
         let start = if has_messages { CopyStart::After(next) } else { CopyStart::Empty(next) };
         let link = CopyingLink { cluster_id: &self.caller_cluster_id, target_stream: &want.target_stream };
         let inherited_end = self.inherited_end(stream, led);
-        let tracked = self.links.local().track_copy(led.id(), link, start, inherited_end).await;
+        let tracked = self.links.local().track_link(led.id(), link, start, inherited_end).await;
         let progress = tracked.map_err(|error| match error {
-            TrackCopyError::MissedTombstones(_) => State::Parted.because(error),
-            TrackCopyError::NotRecorded => waiting(error),
+            TrackLinkError::MissedTombstones(_) => State::Parted.because(error),
+            TrackLinkError::NotRecorded => waiting(error),
         })?;
         self.progress.lock().insert(want.slot, progress);
         Ok(())

@@ -18,7 +18,7 @@
 //! A later epoch does not prove that, because a leader commits old records without writing one of its own. For
 //! example, A writes in epoch 5 and fails. B commits records of epoch 4 that A never got, and restarts. A has the
 //! later epoch, and lacks committed records (Raft, figure 8). So a later epoch counts only for a replica that has
-//! every committed record according to the metadata.
+//! every committed record according to the metadata, or whose high watermark reaches the end of the leader's log.
 //!
 //! A log that retention has emptied has no epoch left. Everything it held was committed, so only its end
 //! counts. If that end lies beyond the leader's, it proves a loss as the leader's own files would. After an
@@ -334,7 +334,10 @@ impl Leader {
     /// Whether a follower's log has more records than this one, and lacks none that may be committed.
     fn is_longer(&self, id: &BrokerId, log: &FollowerLog) -> bool {
         let own = self.tail_at(self.log_end());
-        has_more(log.tail, own) && (self.replicas.assignment().has_all(id) || continues(log.tail, own))
+        // Whatever is committed in this log then lies in the committed part of the follower's, whatever its last epoch.
+        let has_committed_as_far = log.high_watermark >= own.end && !self.may_predate_unclean_election(id);
+        let lacks_none = self.replicas.assignment().has_all(id) || has_committed_as_far || continues(log.tail, own);
+        has_more(log.tail, own) && lacks_none
     }
 
     /// Whether an undamaged follower has committed records that this log lacks, while this log has committed nothing

@@ -32,6 +32,23 @@ fn a_restarted_leader_gives_way_to_a_follower_that_has_more_and_truncates_none()
     }
 }
 
+/// The files of `a` were set back to before epoch 6, in which `c` has stored records that it acknowledged just before
+/// it stopped. So its high watermark on disk does not show them.
+#[test]
+fn a_later_epoch_counts_for_a_follower_that_has_committed_as_far_as_the_leaders_log_goes() {
+    for (high_watermark, expected) in [(2, vec![]), (3, vec![to("c")])] {
+        let position = Body::Position {
+            incarnation: BrokerIncarnation::new(9),
+            tail: tail(Some(6), 5),
+            durable_end: Offset::new(5),
+            high_watermark: Offset::new(high_watermark),
+            damaged: Damage::default(),
+            full: false,
+        };
+        assert_eq!(restarted(None, log(&[(5, 0)], 3, 3, 2)).hear("c", position), expected);
+    }
+}
+
 /// Retention has emptied a log, so it has no epoch that could be the later one.
 #[test]
 fn an_emptied_log_has_no_less_than_one_that_ends_before_it() {

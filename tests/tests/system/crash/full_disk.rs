@@ -146,6 +146,13 @@ async fn a_size_limit_frees_a_part_of_the_only_segments_on_a_full_disk() {
 }
 
 #[tokio::test]
+async fn a_size_limit_frees_a_paused_stream_on_a_full_disk() {
+    let commands = ["streams pause events", "streams alter events --retention-max-bytes 256KiB"];
+    let Some(start) = free_full_disk(&commands.map(str::to_owned)).await else { return };
+    assert!((7..=8).contains(&start), "two or three large messages stay, but the first offset is {start}");
+}
+
+#[tokio::test]
 async fn a_truncation_frees_the_only_segments_on_a_full_disk() {
     let Some(start) = free_full_disk(&["streams truncate events --before end --yes".to_owned()]).await else { return };
     assert_eq!(start, LARGE_COUNT);

@@ -108,14 +108,17 @@ mod tests {
         )
     }
 
-    fn verdict_by(unclean_epoch: Option<u64>, leader: LeaderEpochEnd) -> Verdict {
+    fn content() -> CopyContent {
         let epochs = vec![(LeaderEpoch::new(3), Offset::new(10)), (LeaderEpoch::new(5), Offset::new(20))];
-        let content = CopyContent {
-            offsets: Offset::new(10)..Offset::new(30),
-            high_watermark: Offset::new(26),
-            epochs,
-            has_gaps: false,
-        };
+        let offsets = Offset::new(10)..Offset::new(30);
+        CopyContent { offsets, high_watermark: Offset::new(26), epochs, has_gaps: false }
+    }
+
+    fn verdict_by(unclean_epoch: Option<u64>, leader: LeaderEpochEnd) -> Verdict {
+        verdict_on(&content(), unclean_epoch, leader)
+    }
+
+    fn verdict_on(content: &CopyContent, unclean_epoch: Option<u64>, leader: LeaderEpochEnd) -> Verdict {
         let claim = content.claim(unclean_epoch.map(LeaderEpoch::new), Offset::ZERO).unwrap();
         content.verdict(&claim, leader)
     }
@@ -130,6 +133,10 @@ mod tests {
         assert_eq!(verdict_by(Some(4), leader), Verdict::Delete, "the gap is newer than the election");
         let earlier_gap = LeaderEpochEnd { first_gap: Some(Offset::ZERO), ..leader };
         assert_eq!(verdict_by(Some(4), earlier_gap), Verdict::Keep(Offset::new(10)));
+
+        let compacted = CopyContent { has_gaps: true, ..content() };
+        assert_eq!(verdict_on(&compacted, Some(7), earlier_gap), Verdict::Keep(Offset::new(10)));
+        assert_eq!(verdict_on(&compacted, Some(4), earlier_gap), Verdict::Delete, "it has followed since the election");
     }
 
     #[test]

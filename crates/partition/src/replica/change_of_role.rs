@@ -30,7 +30,9 @@ impl Turn<'_> {
         let has_stayed = joined(&before, broker) == joined(&self.core.metadata.assignment, broker);
         self.context.published_state.show_tombstones_end(self.core.metadata.assignment.tombstones_end);
         let has_end_fallen = self.core.metadata.assignment.tombstones_end < before.tombstones_end;
-        if !has_stayed || has_end_fallen && self.core.has_missed_tombstones {
+        // A leader has either gone on with its own log, or has given way to a replica with a longer one.
+        let has_led = before.leader.as_ref() == Some(broker);
+        if !has_stayed || (has_end_fallen || has_led) && self.core.has_missed_tombstones {
             self.look_for_missed_tombstones();
         }
         if self.gives_up_stale_log() {

@@ -7,7 +7,11 @@
 //! - The master key is missing: tried again when the keys were read again.
 //! - The log has committed records that its leader lacks: it keeps them, and is opened again when another broker
 //!   leads.
+//! - The log has to be copied anew: when the cluster no longer counts on this replica, or has elected it.
 //! - The log may have lost records that this replica has confirmed: when the server restarts, whatever the cause.
+
+use liftbridge_replication::{Body, Message};
+use liftbridge_types::Damage;
 
 use crate::errors::PublishError;
 use crate::replica::TROUBLE_RETRY;
@@ -41,10 +45,14 @@ impl Turn<'_> {
     }
 
     /// Opens a partition again that was offline because of its leader, once another broker leads or none does.
+    /// A log that could not follow opens only to lead.
     pub(crate) fn open_under_another(&mut self) {
-        if let State::Offline { until: Until::AnotherLeads(than), .. } = &self.core.state
-            && self.core.metadata.assignment.leader.as_ref() != Some(than)
-        {
+        let is_over = match &self.core.state {
+            State::Offline { until: Until::AnotherLeads(than), .. } => !self.core.metadata.is_led_by(than),
+            State::Offline { until: Until::NewLog, .. } => self.core.metadata.is_led_by(&self.context.broker_id),
+            _ => false,
+        };
+        if is_over {
             self.end_offline();
         }
     }
@@ -104,13 +112,28 @@ impl Turn<'_> {
 
     /// Asks for another leader if this broker is offline but still leads according to the metadata log. It may have
     /// been offline since a start, or an earlier request was lost. Asks again until another broker leads.
+    ///
+    /// A follower that waits for a new log tells its leader that it cannot follow, until it is not counted on.
     pub(crate) fn hand_on_again(&mut self) {
+        let metadata = &self.core.metadata;
+        let own_id = &self.context.broker_id;
+        let (State::Offline { until, .. }, Some(leader)) = (&self.core.state, &metadata.assignment.leader) else {
+            return;
+        };
         // A partition that only lacks resources has ticks of its own, which try to open it again.
-        let is_broken = matches!(&self.core.state, State::Offline { until, .. } if *until != Until::Resources);
-        if is_broken && self.core.metadata.is_led_by(&self.context.broker_id) && self.core.schedule.tick_at.is_none() {
-            self.context.request_another_leader(&self.core.metadata.assignment, true);
-            self.plan_retry();
+        if *until == Until::Resources || self.core.schedule.tick_at.is_some() {
+            return;
         }
+        if leader == own_id {
+            self.context.request_another_leader(&metadata.assignment, true);
+        } else if *until == Until::NewLog {
+            let incarnation = metadata.life_of(own_id).incarnation;
+            let cannot_follow = Body::Damaged { incarnation, damaged: Damage::default() };
+            self.context.send(leader, Message::new(metadata.assignment.leader_epoch, cannot_follow));
+        } else {
+            return;
+        }
+        self.plan_retry();
     }
 
     fn plan_retry(&mut self) {

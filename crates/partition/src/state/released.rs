@@ -6,10 +6,12 @@ use liftbridge_commitlog::LogEnds;
 use liftbridge_types::Damage;
 
 use crate::errors::PublishError;
-use crate::state::failure::Until;
+use crate::state::failure::{LogFailed, Until};
 use crate::state::partition_core::State;
 use crate::state::status::RunState;
 use crate::turn::Turn;
+
+const STALE_LOG: &str = "it may have messages that the leader has removed or given up";
 
 impl Turn<'_> {
     /// Releases the partition's files if this broker is not among its replicas any more, and opens it if this broker
@@ -39,22 +41,20 @@ impl Turn<'_> {
             log.log_start() < log.log_end() && log.log_end() < self.core.metadata.assignment.tombstones_end;
     }
 
-    /// Gives up a log that cannot go on, as soon as the cluster no longer counts on it. Returns whether it did.
+    /// Stops using a log that cannot follow its leader, and gives it up as soon as the cluster no longer counts on it.
+    /// Returns whether it did either.
     pub(crate) fn gives_up_stale_log(&mut self) -> bool {
-        let assignment = &self.core.metadata.assignment;
-        let own_id = &self.context.broker_id;
         // The log of a leader is the partition, whatever it has missed.
-        self.core.has_missed_tombstones &= assignment.leader.as_ref() != Some(own_id);
-        let is_stale = match self.core.state {
-            State::Open(_) => self.core.has_missed_tombstones,
-            State::Offline { until: Until::NewLog, .. } => true,
-            _ => false,
-        };
-        let is_due = is_stale && self.may_begin_anew();
-        if is_due {
-            self.begin_anew("it may have messages that the leader has removed or given up");
+        let leader = self.core.metadata.assignment.leader.as_ref();
+        let follows = leader.is_some_and(|leader| *leader != self.context.broker_id);
+        match self.core.state {
+            State::Open(_) if follows && self.core.has_missed_tombstones => {
+                self.become_offline(LogFailed { reason: STALE_LOG.to_owned(), until: Until::NewLog });
+            }
+            State::Offline { until: Until::NewLog, .. } if self.may_begin_anew() => self.begin_anew(STALE_LOG),
+            _ => return false,
         }
-        is_due
+        true
     }
 
     /// Whether another replica leads, and the cluster counts on no record of this one.

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use liftbridge_tests::cluster::{Cluster, Member};
+use liftbridge_tests::damage::copy_tree;
 use liftbridge_tests::kafka::{Kafka, KafkaMessage};
 use liftbridge_tests::server::{Options, Server};
 use tempfile::TempDir;
@@ -161,6 +162,32 @@ async fn a_replica_that_was_replaced_while_it_was_away_brings_no_key_back_when_i
 
     cluster.members[2].restart().await;
     run(cluster.members[2].running(), "partitions assign sessions 0 node-0 node-2 --wait").await;
+    assert_key_is_deleted_on_returned_replica(&cluster).await;
+}
+
+/// The minimum is both replicas, so the one that stops stays eligible to lead.
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
+async fn an_eligible_replica_whose_files_were_set_back_brings_no_key_back() {
+    let mut cluster = Cluster::start(3, &options()).await;
+    let kafka = Kafka::of(cluster.members[..2].iter().map(Member::running));
+    create_removing_topic(&kafka, "sessions", 2).await;
+    run(cluster.members[0].running(), "partitions assign sessions 0 node-0 node-2 --wait").await;
+    write_key(&kafka, "sessions").await;
+    let streams = cluster.members[2].running().data.join("streams");
+    let older = TempDir::new().unwrap();
+    cluster.members[2].stop().await;
+    copy_tree(&streams, older.path());
+
+    cluster.members[2].restart().await;
+    cluster.until("both replicas to be in sync", "node-0", "sessions", |it| it.isr.len() == 2).await;
+    delete_key(&kafka, "sessions").await;
+    until_records(cluster.members[0].running(), "sessions", WITHOUT_TOMBSTONE).await;
+    cluster.members[2].stop().await;
+    std::fs::remove_dir_all(&streams).unwrap();
+    copy_tree(older.path(), &streams);
+
+    cluster.members[2].restart().await;
     assert_key_is_deleted_on_returned_replica(&cluster).await;
 }
 

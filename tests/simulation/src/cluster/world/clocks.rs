@@ -22,6 +22,8 @@ const CLOSENESS: i64 = 120;
 /// A server with a wrong clock learns the time from answers that may take a second. So it may be off by half of that,
 /// both when it dates a message and when it removes one.
 const COMPARING_ERROR: Duration = Duration::from_secs(1);
+/// A server goes by its own clock as long as that is this close to the cluster's time.
+const TOLERANCE: Duration = Duration::from_secs(5);
 /// After this time, every server has compared its clock with the others again.
 const COMPARING_INTERVAL: Duration = Duration::from_secs(7);
 /// How long all clocks are right before the next one is wrong. A server could otherwise count a late answer of the last
@@ -84,6 +86,13 @@ impl Clocks {
     /// deviation is set. The cluster's time lies between such clocks, even if they differ by many seconds.
     pub(super) fn skew_max(&self) -> Duration {
         SKEW_MAX * u32::try_from(CLOSENESS / self.closeness()).expect("it is small") + COMPARING_ERROR
+    }
+
+    /// By how much a server's time may be ahead of all clocks. Only one whose own clock is too far off goes by the
+    /// answers of the others, and it cannot know when in a round trip they were given.
+    fn lead_max(&self) -> Duration {
+        let error = COMPARING_ERROR / 2;
+        if self.widest_difference() + error > TOLERANCE { error } else { Duration::ZERO }
     }
 
     /// How long the messages of a new stream are kept; `None` = without a limit.
@@ -182,7 +191,7 @@ impl World {
         for off in self.servers.values().map(|server| server.clock_off + server.clock_error) {
             self.clocks.extremes = (self.clocks.extremes.0.min(off), self.clocks.extremes.1.max(off));
         }
-        self.rules.queued.on_clocks_moved(self.fastest_clock());
+        self.rules.queued.on_clocks_moved(self.fastest_clock().plus(self.clocks.lead_max()));
     }
 
     /// The latest time that a server's clock shows now.

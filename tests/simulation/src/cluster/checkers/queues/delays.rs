@@ -12,7 +12,7 @@ pub(super) struct DelayedMessage {
     delay: Delay,
     /// `None` until it was read from a log.
     due: Option<Timestamp>,
-    /// The latest time that a clock has shown since it was published. It may stay due when that clock is set back.
+    /// The latest time that a server may have gone by since it was published. It may stay due when a clock is set back.
     latest_clock: Timestamp,
 }
 

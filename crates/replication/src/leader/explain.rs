@@ -291,7 +291,7 @@ mod tests {
         let body = Body::Progress {
             incarnation: BrokerIncarnation::new(1),
             durable_end: Offset::new(durable_end),
-            known_high_watermark: None,
+            known_high_watermark: Some(leader.high_watermark()),
         };
         step(leader, Event::Received { from: broker(from), message: Message::new(EPOCH, body) });
     }

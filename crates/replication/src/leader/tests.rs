@@ -120,16 +120,16 @@ impl Fixture {
         effects.into_iter().filter(|effect| !matches!(effect, Effect::Acknowledge { .. })).collect()
     }
 
-    /// Reports a durable end. Replica `a` is this leader; other replicas send a message.
+    /// Reports a durable end. Replica `a` is this leader; other replicas send a message, and have heard of the
+    /// present high watermark.
     fn durable(&mut self, replica: &str, end: u64) -> Vec<Effect> {
         let end = Offset::new(end);
         if replica == "a" {
             return self.step(Event::DurableEnd { end });
         }
-        self.hear(
-            replica,
-            Body::Progress { incarnation: BrokerIncarnation::new(1), durable_end: end, known_high_watermark: None },
-        )
+        let incarnation = BrokerIncarnation::new(1);
+        let known_high_watermark = Some(self.leader.high_watermark());
+        self.hear(replica, Body::Progress { incarnation, durable_end: end, known_high_watermark })
     }
 
     fn hear(&mut self, from: &str, body: Body) -> Vec<Effect> {

@@ -115,6 +115,7 @@ impl Leader {
             *furthest = log.tail.end.min(log.high_watermark).max(*furthest);
         }
         comparing.answers.insert(from.clone(), log);
+        self.note_confirmations();
         match self.better_replica().cloned() {
             Some(better) => {
                 if better == *from {
@@ -149,6 +150,14 @@ impl Leader {
     pub(super) fn on_comparing_timeout(&mut self, effects: &mut Vec<Effect>) {
         if let Some(silent) = self.better_replica().cloned() {
             self.forget_answer(&silent);
+        }
+        if self.needs_confirmations() {
+            // From now on, the answers of incomplete replicas count too.
+            self.need_no_confirmations();
+            if let Some(better) = self.better_replica().cloned() {
+                self.compare_until(self.compared_by());
+                return effects.push(Effect::GiveWay { to: self.replicas.life_of(&better) });
+            }
         }
         let awaited = self.awaited_records();
         let span = awaited.summary(1).first().cloned();
@@ -225,12 +234,28 @@ impl Leader {
         }
     }
 
-    fn has_heard_enough(&self) -> bool {
-        let Some(comparing) = &self.comparing else { return true };
+    /// Stops suspecting that this log was set back, once enough complete replicas say that they have no more.
+    fn note_confirmations(&mut self) {
+        let Some(comparing) = &self.comparing else { return };
         let has_no_more = |id: &&BrokerId| comparing.answers.get(*id).is_some_and(|log| !self.is_longer(id, log));
-        let confirmations = self.others_with_all().filter(has_no_more).count();
+        if self.others_with_all().filter(has_no_more).count() >= comparing.confirmations_needed {
+            self.need_no_confirmations();
+        }
+    }
+
+    fn need_no_confirmations(&mut self) {
+        if let Some(comparing) = &mut self.comparing {
+            comparing.confirmations_needed = 0;
+        }
+    }
+
+    fn needs_confirmations(&self) -> bool {
+        self.comparing.as_ref().is_some_and(|comparing| comparing.confirmations_needed > 0)
+    }
+
+    fn has_heard_enough(&self) -> bool {
         let may_get_more = self.lacks_given_up_offsets() && !self.have_all_answered();
-        confirmations >= comparing.confirmations_needed && !may_get_more && self.awaited_records().is_empty()
+        !self.needs_confirmations() && !may_get_more && self.awaited_records().is_empty()
     }
 
     /// The records that this log is known to lack.
@@ -305,12 +330,13 @@ impl Leader {
         unsupplied
     }
 
-    /// A log that has lost its end may have lost more than its files prove. Then a follower that has those offsets is
-    /// not enough, while one that is known to have every committed record has not answered.
+    /// A log that has lost its end, or that may be set back, may lack more than any answer shows. Then a follower that
+    /// has more is not enough, while one that is known to have every committed record has not answered.
     fn answers_that_count(&self) -> impl Iterator<Item = (&BrokerId, &FollowerLog)> {
         let assignment = self.replicas.assignment();
         let has_lost_end = self.lost().ranges().last().is_some_and(|last| last.end >= self.log_end());
-        let needs_complete = has_lost_end && self.others_with_all().any(|id| !self.has_answered(id));
+        let may_lack_more = has_lost_end || self.needs_confirmations();
+        let needs_complete = may_lack_more && self.others_with_all().any(|id| !self.has_answered(id));
         let answers = self.comparing.iter().flat_map(|comparing| &comparing.answers);
         answers.filter(move |(id, _)| !needs_complete || assignment.has_all(id))
     }
@@ -333,10 +359,12 @@ impl Leader {
 
     /// Whether a follower's log has more records than this one, and lacks none that may be committed.
     fn is_longer(&self, id: &BrokerId, log: &FollowerLog) -> bool {
+        let assignment = self.replicas.assignment();
         let own = self.tail_at(self.log_end());
         // Whatever is committed in this log then lies in the committed part of the follower's, whatever its last epoch.
-        let has_committed_as_far = log.high_watermark >= own.end && !self.may_predate_unclean_election(id);
-        let lacks_none = self.replicas.assignment().has_all(id) || has_committed_as_far || continues(log.tail, own);
+        let is_recent = log.tail.epoch.is_some() && log.tail.epoch >= assignment.unclean_epoch;
+        let has_committed_as_far = is_recent && log.high_watermark >= own.end;
+        let lacks_none = assignment.has_all(id) || has_committed_as_far || continues(log.tail, own);
         has_more(log.tail, own) && lacks_none
     }
 

@@ -20,11 +20,10 @@ fn to(name: &str) -> Effect {
 
 #[test]
 fn a_restarted_leader_gives_way_to_a_follower_that_has_more_and_truncates_none() {
-    // With a later epoch, `c` may lack records of epoch 5 that were committed after it had failed.
-    for (longer, for_c) in [((5, 4), vec![to("c")]), ((6, 1), vec![]), ((6, 9), vec![])] {
+    for longer in [(5, 4), (6, 1), (6, 9)] {
         let mut fixture = restarted(None, log(&[(5, 0)], 3, 3, 2));
         assert_eq!(fixture.propose(0, AckPolicy::Leader, None), [refuse(0, Refusal::Lapsed)]);
-        assert_eq!(fixture.position("c", 9, Some(longer.0), longer.1, longer.1), for_c);
+        assert_eq!(fixture.position("c", 9, Some(longer.0), longer.1, longer.1), [], "`b` may have more");
         assert_eq!(fixture.position("b", 9, Some(longer.0), longer.1, longer.1), [to("b")]);
         // The follower did not receive the message, so the leader sends it again.
         assert_eq!(fixture.tick(1), [send("b", Body::Begin), send("c", Body::Begin)]);
@@ -32,11 +31,24 @@ fn a_restarted_leader_gives_way_to_a_follower_that_has_more_and_truncates_none()
     }
 }
 
+#[test]
+fn a_restarted_leader_gives_way_to_an_incomplete_follower_only_after_the_wait_for_a_complete_one() {
+    // With a later epoch, `c` may lack records of epoch 5 that were committed after it had failed.
+    for (longer, gives_way) in [((5, 4), true), ((6, 1), false), ((6, 9), false)] {
+        let mut fixture = restarted(None, log(&[(5, 0)], 3, 3, 2));
+        fixture.position("c", 9, Some(longer.0), longer.1, longer.1);
+        assert!(!fixture.tick(9).contains(&to("c")));
+        assert_eq!(fixture.tick(10).contains(&to("c")), gives_way, "{longer:?}");
+        fixture.tick(20);
+        assert_eq!(fixture.propose(0, AckPolicy::Leader, None), [let_in(0)], "`c` has not taken over in time");
+    }
+}
+
 /// The files of `a` were set back to before epoch 6, in which `c` has stored records that it acknowledged just before
 /// it stopped. So its high watermark on disk does not show them.
 #[test]
 fn a_later_epoch_counts_for_a_follower_that_has_committed_as_far_as_the_leaders_log_goes() {
-    for (high_watermark, expected) in [(2, vec![]), (3, vec![to("c")])] {
+    for (high_watermark, gives_way) in [(2, false), (3, true)] {
         let position = Body::Position {
             incarnation: BrokerIncarnation::new(9),
             tail: tail(Some(6), 5),
@@ -45,7 +57,9 @@ fn a_later_epoch_counts_for_a_follower_that_has_committed_as_far_as_the_leaders_
             damaged: Damage::default(),
             full: false,
         };
-        assert_eq!(restarted(None, log(&[(5, 0)], 3, 3, 2)).hear("c", position), expected);
+        let mut fixture = restarted(None, log(&[(5, 0)], 3, 3, 2));
+        fixture.hear("c", position);
+        assert_eq!(fixture.tick(10).contains(&to("c")), gives_way);
     }
 }
 

@@ -124,11 +124,18 @@ impl Node {
         let tombstones = agreed.tombstones.as_deref().cloned().unwrap_or_default();
         // Both are indexes in the metadata log.
         let is_inherited = tombstones.version.get() < agreed.leader_epoch.get();
+        let log_end = if is_inherited { seen.led_from } else { seen.log_end };
+        // A leader whose files were set back gives way to a longer log until it has committed a record. If it lowered
+        // the end before that, it would follow without the tombstones that it has missed.
+        let is_chosen = agreed.replicas.len() == 1 || agreed.unclean_epoch == Some(agreed.leader_epoch);
+        if log_end < tombstones.removable_end && seen.high_watermark <= seen.led_from && !is_chosen {
+            return None;
+        }
         let can_all_answer = agreed.replicas.iter().all(|id| state.brokers().get(id).is_some_and(|it| !it.fenced));
         let facts = TombstoneFacts {
             now,
             delete_retention,
-            log_end: if is_inherited { seen.led_from } else { seen.log_end },
+            log_end,
             compacted_end: if can_all_answer { compacted_end } else { Offset::ZERO },
             archived_end: self.compacted_archives.end(key, agreed),
             copies,

@@ -165,11 +165,10 @@ async fn a_replica_that_was_replaced_while_it_was_away_brings_no_key_back_when_i
     assert_key_is_deleted_on_returned_replica(&cluster).await;
 }
 
-/// The minimum is both replicas, so the one that stops stays eligible to lead.
-#[tokio::test]
-#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
-async fn an_eligible_replica_whose_files_were_set_back_brings_no_key_back() {
-    let mut cluster = Cluster::start(3, &options()).await;
+/// `node-0` and `node-2` are the replicas of `sessions`, and the minimum is both. So `node-2` is still eligible to
+/// lead, although it is stopped and its files are set back to before a tombstone that has gone.
+async fn with_replica_set_back() -> Cluster {
+    let mut cluster = Cluster::start(3, &options().with_config("clustering.replica.max.lag.time: 3s")).await;
     let kafka = Kafka::of(cluster.members[..2].iter().map(Member::running));
     create_removing_topic(&kafka, "sessions", 2).await;
     run(cluster.members[0].running(), "partitions assign sessions 0 node-0 node-2 --wait").await;
@@ -186,8 +185,29 @@ async fn an_eligible_replica_whose_files_were_set_back_brings_no_key_back() {
     cluster.members[2].stop().await;
     std::fs::remove_dir_all(&streams).unwrap();
     copy_tree(older.path(), &streams);
+    cluster
+}
 
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
+async fn an_eligible_replica_whose_files_were_set_back_brings_no_key_back() {
+    let mut cluster = with_replica_set_back().await;
     cluster.members[2].restart().await;
+    assert_key_is_deleted_on_returned_replica(&cluster).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
+async fn a_replica_that_was_set_back_and_has_led_alone_brings_no_key_back() {
+    let mut cluster = with_replica_set_back().await;
+    cluster.members[0].stop().await;
+    cluster.members[2].restart().await;
+    let stale = cluster.members[2].running();
+    until_records(stale, "sessions", &format!("ada={ERASED}")).await;
+    await_removals(stale, &Kafka::of(cluster.members[1..].iter().map(Member::running))).await;
+
+    cluster.members[0].restart().await;
+    until_records(cluster.members[0].running(), "sessions", WITHOUT_TOMBSTONE).await;
     assert_key_is_deleted_on_returned_replica(&cluster).await;
 }
 

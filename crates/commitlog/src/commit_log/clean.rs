@@ -264,6 +264,8 @@ impl CommitLog {
             self.sync_directory()?;
         }
         if !announced {
+            // The next checkpoint has to store the new start, even if nothing else changes until then.
+            self.checkpointed = None;
             self.remove_released()?;
             tolerate_full_disk(self.write_checkpoint(log_start, high_watermark))?;
         }

@@ -20,6 +20,10 @@ const ROLLED_HOLE_BYTES_MIN: u64 = 256 * 1024;
 /// encrypted. A new hole there would make each pass copy the segment.
 const HOLE_BYTES_MIN: u64 = 2 * HEADER_BYTES as u64;
 
+/// Only a hole of at least this size is punched before the log start is durable. A smaller one may not even make room
+/// for the files of the checkpoint.
+const EARLY_HOLE_BYTES_MIN: u64 = 64 * 1024;
+
 /// Bytes read at once. A scan begins at an entry of the index, and so is short.
 const WINDOW_BYTES: u64 = 64 * 1024;
 
@@ -76,16 +80,19 @@ impl CommitLog {
         if !is_due || !self.removal_rules.punches_holes || self.workbench.strong_count() > 0 {
             return Ok(());
         }
+        let is_start_durable = self.store_start(high_watermark)?;
+        if !is_start_durable && bytes < EARLY_HOLE_BYTES_MIN {
+            return Ok(());
+        }
         let punched = first.open_file(self.storage())?.punch_hole(bytes);
         let punched = punched.map_err(|error| LogError::new("free a part of", first.log_name(), error).into());
         let is_punched = tolerate_full_disk(punched)?.is_some();
 
         // A full disk has room for the new log start only now. After a crash before that, the removed records count as
         // damaged until they are removed again.
-        if tolerate_full_disk(self.write_checkpoint(start, high_watermark))?.is_none() {
+        if !is_start_durable && !self.store_start(high_watermark)? {
             return Ok(());
         }
-        self.sync_directory()?;
         // The index comes last. Recovery does not scan a segment that has one, and then learns of its epochs,
         // transactions and producers only from the files that the checkpoint has written.
         if tolerate_full_disk(first.snapshot_index(self.storage()).map_err(AppendError::from))?.is_some() {
@@ -93,6 +100,15 @@ impl CommitLog {
             self.freed_before = is_punched.then_some(start);
         }
         Ok(())
+    }
+
+    /// Makes the log start durable. Returns `false` if the disk has no room for that.
+    fn store_start(&mut self, high_watermark: Offset) -> Result<bool, AppendError> {
+        if tolerate_full_disk(self.write_checkpoint(self.log_start(), high_watermark))?.is_none() {
+            return Ok(false);
+        }
+        self.sync_directory()?;
+        Ok(true)
     }
 
     /// The position of the batch that has `offset`, or of an earlier one.

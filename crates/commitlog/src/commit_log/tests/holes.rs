@@ -177,6 +177,26 @@ fn a_full_disk_gets_a_hole_in_the_only_segment() {
     }
 }
 
+#[test]
+fn a_small_hole_waits_for_the_checkpoint_that_a_full_disk_has_refused() {
+    let volume = FaultyVolume::new(1);
+    let storage = volume.directory("log");
+    let mut log = opened(&storage, roomy()).0;
+    append_synced(&mut log, 50);
+    log.checkpoint(Offset::new(50)).unwrap();
+    volume.limit_free_bytes(Some(0));
+    log.trim(Offset::new(20), Offset::new(50)).unwrap();
+    assert_eq!(hole_bytes(&storage), 0);
+
+    volume.limit_free_bytes(None);
+    log.checkpoint(Offset::new(50)).unwrap();
+    drop(log);
+    let mut log = opened(&storage, roomy()).0;
+    check_has(&log, 20..50);
+    log.clean(Timestamp::EPOCH, Offset::new(50)).unwrap();
+    assert!(hole_bytes(&storage) > 0);
+}
+
 /// The disk is full during a trim and has room after it. The power fails at each operation of that time.
 #[test]
 fn a_power_cut_on_a_full_disk_loses_no_record_after_the_new_start() {

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use liftbridge_metadata_raft::{Partition as AgreedPartition, TimedEnd};
+use liftbridge_metadata_raft::{Partition as AgreedPartition, TimedEnd, Tombstones};
 use liftbridge_partition::{KeptCopy, LogKey};
 use liftbridge_types::{ArchivePointer, Offset, Place, Timestamp};
 use parking_lot::Mutex;
 
 use crate::rules::kept_copies::CopyContent;
-use crate::rules::tombstones::{LINK_ABSENCE_MAX, TRACKED_LINKS_MAX};
+use crate::rules::tombstones::{LINK_ABSENCE_MAX, TRACKED_LINKS_MAX, waits_for};
 
 /// The files of a former replica, and what is known about them.
 #[derive(Clone, Debug)]
@@ -68,6 +68,8 @@ impl LinkProgress {
 struct ServedLink {
     connections: Vec<LinkProgress>,
     seen_at: Timestamp,
+    /// The removable end against which its last connection was checked.
+    checked_end: Offset,
 }
 
 /// The links that this server has served as a leader, by partition and name.
@@ -75,20 +77,23 @@ struct ServedLink {
 pub(crate) struct ServedLinks(Mutex<BTreeMap<LogKey, BTreeMap<String, ServedLink>>>);
 
 impl ServedLinks {
-    /// A link begins to copy.
-    pub(crate) fn add(&self, partition: LogKey, name: &str, progress: &LinkProgress, now: Timestamp) {
+    /// A link begins to copy. It was checked against the removable end `checked_end`.
+    pub(crate) fn add(&self, key: LogKey, name: &str, progress: &LinkProgress, checked_end: Offset, now: Timestamp) {
         let mut all = self.0.lock();
-        let links = all.entry(partition).or_default();
+        let links = all.entry(key).or_default();
         if links.len() < TRACKED_LINKS_MAX || links.contains_key(name) {
-            let link = links.entry(name.to_owned()).or_insert(ServedLink { connections: Vec::new(), seen_at: now });
+            let new = ServedLink { connections: Vec::new(), seen_at: now, checked_end };
+            let link = links.entry(name.to_owned()).or_insert(new);
             link.connections.retain(LinkProgress::is_connected);
             link.connections.push(progress.clone());
             link.seen_at = now;
+            link.checked_end = checked_end;
         }
     }
 
-    /// How far each link has copied the partition, and when it was last connected.
-    pub(crate) fn progress(&self, partition: LogKey, now: Timestamp) -> BTreeMap<String, TimedEnd> {
+    /// How far each link has copied the partition, and when it was last connected. A link is left out if the removable
+    /// end has passed it between its check and its record: with a record, it would count as a first copy.
+    pub(crate) fn progress(&self, partition: LogKey, state: &Tombstones, now: Timestamp) -> BTreeMap<String, TimedEnd> {
         let mut all = self.0.lock();
         let Some(links) = all.get_mut(&partition) else { return BTreeMap::new() };
         for link in links.values_mut().filter(|it| it.connections.iter().any(LinkProgress::is_connected)) {
@@ -97,8 +102,9 @@ impl ServedLinks {
         }
         links.retain(|_, link| now.since(link.seen_at) < LINK_ABSENCE_MAX);
         let progress_of = |(id, link): (&String, &ServedLink)| {
-            let end = link.connections.iter().map(|it| it.0.load(Ordering::Relaxed)).min()?;
-            Some((id.clone(), TimedEnd { end: Offset::new(end), at: link.seen_at }))
+            let end = Offset::new(link.connections.iter().map(|it| it.0.load(Ordering::Relaxed)).min()?);
+            let is_passed = end.max(link.checked_end) < state.removable_end && !waits_for(state, id, end);
+            (!is_passed).then(|| (id.clone(), TimedEnd { end, at: link.seen_at }))
         };
         links.iter().filter_map(progress_of).collect()
     }
@@ -152,5 +158,29 @@ impl CompactedArchives {
     /// Forgets the partitions that this server does not lead any more.
     pub(crate) fn keep_only(&self, is_led: impl Fn(LogKey) -> bool) {
         self.0.lock().retain(|partition, _| is_led(*partition));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_types::{PartitionId, StreamId};
+
+    use super::*;
+
+    #[test]
+    fn a_link_that_the_removable_end_has_passed_since_its_check_is_not_recorded() {
+        let key = (StreamId::new(1), PartitionId::default());
+        let now = Timestamp::EPOCH;
+        let state = |end| Tombstones { removable_end: Offset::new(end), ..Tombstones::default() };
+        let links = ServedLinks::default();
+        let progress = LinkProgress::default();
+        progress.advance(Offset::new(30));
+        links.add(key, "east", &progress, Offset::new(20), now);
+        assert!(links.progress(key, &state(30), now).contains_key("east"));
+        assert!(links.progress(key, &state(40), now).is_empty());
+
+        // After a reset, it is a first copy.
+        links.add(key, "east", &LinkProgress::default(), Offset::new(40), now);
+        assert!(links.progress(key, &state(40), now).contains_key("east"));
     }
 }

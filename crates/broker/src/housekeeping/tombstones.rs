@@ -14,7 +14,9 @@ use thiserror::Error;
 use crate::housekeeping_state::LinkProgress;
 use crate::node::Node;
 use crate::peers::calls::AskCompacted;
-use crate::rules::tombstones::{TRACKED_LINKS_MAX, TombstoneFacts, may_advance, missed_end, next_state, waits_for};
+use crate::rules::tombstones::{
+    TRACKED_LINKS_MAX, TombstoneFacts, may_advance, missed_end, next_state, still_waits_for, waits_for,
+};
 use crate::streams::LocalStream;
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -116,7 +118,6 @@ impl Node {
         let partition = replica.route().partition;
         let key = (stream.id, partition);
         let now = self.replicas.clock.now();
-        let copies = self.served_links.progress(key, now);
         let compacted_end = replica.compacted_end();
         let state = self.member.metadata.state();
         let of_stream = state.streams().get(stream.name.as_str()).filter(|agreed| agreed.id == stream.id)?;
@@ -138,7 +139,7 @@ impl Node {
             log_end,
             compacted_end: if can_all_answer { compacted_end } else { Offset::ZERO },
             archived_end: self.compacted_archives.end(key, agreed),
-            copies,
+            copies: self.served_links.progress(key, &tombstones, now),
         };
         let update = TombstonesUpdate { partition: of_stream.name_of(partition), epoch: agreed.epoch, tombstones };
         let replicas = Arc::clone(&agreed.replicas);
@@ -218,17 +219,18 @@ impl Node {
         }
         let progress = LinkProgress::default();
         progress.advance(next);
-        self.served_links.add(key, &name, &progress, self.replicas.clock.now());
+        let now = self.replicas.clock.now();
+        self.served_links.add(key, &name, &progress, before.removable_end, now);
 
         // The next leader has to know of the link too, before the link has any value.
         let has_room = before.copies.len() < TRACKED_LINKS_MAX || before.copies.contains_key(&name);
-        if !waits_for(&before, &name, next)
+        if !still_waits_for(&before, &name, next, now)
             && has_room
             && let Some(mut candidate) = self.candidate(&stream, &replica)
         {
             candidate.facts.compacted_end = Offset::ZERO;
             self.advance_tombstones(vec![candidate]).await;
-            if !waits_for(&recorded(), &name, next) {
+            if !still_waits_for(&recorded(), &name, next, now) {
                 return Err(TrackLinkError::NotRecorded);
             }
         }

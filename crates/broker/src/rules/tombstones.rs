@@ -54,6 +54,11 @@ pub(crate) fn waits_for(state: &Tombstones, name: &str, next: Offset) -> bool {
     state.copies.get(name).is_some_and(|recorded| recorded.end <= next)
 }
 
+/// Like [`waits_for`], but not if the link was away for so long that a command on its way may give it up.
+pub(crate) fn still_waits_for(state: &Tombstones, name: &str, next: Offset, now: Timestamp) -> bool {
+    waits_for(state, name, next) && state.copies.get(name).is_some_and(|it| now.since(it.at) < LINK_ABSENCE_MAX)
+}
+
 /// The end of the tombstones that the log may lack, if a link at `next` has not reached it. A mirror also lacks those
 /// before `inherited_end`, which its source had given up before it copied their offsets.
 pub(crate) fn missed_end(state: &Tombstones, inherited_end: Offset, next: Offset) -> Option<Offset> {
@@ -157,6 +162,14 @@ mod tests {
         assert!(waits_for(state, "east", Offset::new(20)));
         assert_eq!(step(state, 24, 80, Some((90, 24))), 80);
         assert!(!waits_for(state, "east", Offset::new(60)));
+    }
+
+    #[test]
+    fn a_link_cannot_rely_on_a_record_that_has_expired() {
+        let state = &mut Tombstones::default();
+        step(state, 0, 0, Some((10, 0)));
+        assert!(still_waits_for(state, "east", Offset::new(10), at(7 * 24 - 1)));
+        assert!(!still_waits_for(state, "east", Offset::new(10), at(7 * 24)));
     }
 
     #[test]

@@ -3,10 +3,11 @@
 use std::ops::Range;
 
 use liftbridge_broker::{CopyStart, CopyingLink, LedPartition, TrackLinkError};
-use liftbridge_proto::v1::{CopyStored, CopyWant};
+use liftbridge_proto::v1::{CopyStored, CopyWant, Gap};
 use liftbridge_types::Offset;
 
 use super::Sender;
+use crate::rules::gaps;
 use crate::state::{CopyStatus, State, waiting};
 use crate::stored::Stream;
 
@@ -19,8 +20,7 @@ impl Sender {
         led: &LedPartition,
         next: Offset,
     ) -> Result<(), CopyStatus> {
-        let has_messages = want.mark.is_some() && want.after_time.is_none();
-        let start = if has_messages { CopyStart::After(next) } else { CopyStart::Empty(next) };
+        let start = start_of(want, &self.links.partition_state(stream, led.id().1).gaps, next);
         let link = CopyingLink { cluster_id: &self.caller_cluster_id, target_stream: &want.target_stream };
         let inherited_end = self.inherited_end(stream, led);
         let tracked = self.links.local().track_link(led.id(), link, start, inherited_end).await;
@@ -63,5 +63,27 @@ impl Sender {
             progress.get(&slot).inspect(|progress| progress.advance(Offset::new(end)));
         }
         stops.iter().for_each(|slot| drop(progress.remove(slot)));
+    }
+}
+
+/// Whether the caller may have values from before `next`. Usually it shows that by a mark of its last message. But a
+/// log that ends in the gap of a takeover has no mark.
+fn start_of(want: &CopyWant, gaps: &[Gap], next: Offset) -> CopyStart {
+    let end = Offset::new(want.next);
+    let ends_in_gap = !want.is_merge && end.previous().is_some_and(|last| gaps::covers(gaps, &(last..end)));
+    let has_messages = (want.mark.is_some() || ends_in_gap) && want.after_time.is_none();
+    if has_messages { CopyStart::After(next) } else { CopyStart::Empty(next) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mirror_that_ends_in_the_gap_of_a_takeover_is_no_new_copy() {
+        let gaps = [Gap { start: 10, end: 50, ..Gap::default() }];
+        let start = |next| start_of(&CopyWant { next, ..CopyWant::default() }, &gaps, Offset::new(next));
+        assert_eq!(start(0), CopyStart::Empty(Offset::ZERO));
+        assert_eq!(start(50), CopyStart::After(Offset::new(50)));
     }
 }

@@ -12,6 +12,7 @@ mod comparing;
 mod controlling;
 mod election_pace;
 mod feature_level;
+mod pauses;
 mod peers;
 mod renewing;
 
@@ -41,6 +42,7 @@ use crate::raft_storage::{InstallSnapshotError, OpenMetadataError, REJOIN, RaftS
 use controlling::PendingJoin;
 use election_pace::ElectionPace;
 use feature_level::SnapshotLevels;
+use pauses::Pauses;
 
 /// The most bytes of entries in one message, and of committed entries in one step.
 const STEP_BYTES_MAX: u64 = 1024 * 1024;
@@ -179,6 +181,7 @@ pub(crate) struct RaftNode {
     digests: DigestHistory,
     /// When each peer was last heard from, while this server leads.
     contacts: BTreeMap<u64, Duration>,
+    pauses: Pauses,
     /// When sending a snapshot to each peer began.
     snapshots_under_way: BTreeMap<u64, Duration>,
     controller: Controller,
@@ -239,6 +242,7 @@ impl RaftNode {
             introduced: BTreeMap::new(),
             digests,
             contacts: BTreeMap::new(),
+            pauses: Pauses::default(),
             snapshots_under_way: BTreeMap::new(),
             controls: false,
             predecessor: None,

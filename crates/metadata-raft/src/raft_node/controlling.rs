@@ -80,6 +80,9 @@ impl RaftNode {
     /// Notices whether this server has become the controller or no longer is. Reports its role if that has changed.
     pub(super) fn follow_leadership(&mut self) {
         let leads = self.raw.raft.state == StateRole::Leader;
+        if !leads {
+            self.pauses.clear_doubts();
+        }
         if self.controls && !leads {
             self.controls = false;
             self.refuse_waiting(&Unavailable::LeadershipLost);
@@ -221,8 +224,8 @@ impl RaftNode {
     /// Whether most voters were heard from so recently that they cannot have elected another leader.
     pub(super) fn is_in_contact(&self) -> bool {
         let voters = &self.raw.store().membership().voters;
-        voters.iter().filter(|id| **id == self.id() || is_recent(self.contacts.get(*id), self.now)).count()
-            > voters.len() / 2
+        let follows = |id: u64| is_recent(self.contacts.get(&id), self.now) && !self.pauses.doubts(id);
+        voters.iter().filter(|id| **id == self.id() || follows(**id)).count() > voters.len() / 2
     }
 }
 

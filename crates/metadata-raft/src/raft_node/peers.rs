@@ -6,7 +6,7 @@ use liftbridge_types::BrokerId;
 use raft::eraftpb::{Message, MessageType};
 use raft::{ProgressState, SnapshotStatus, StateRole};
 
-use super::{ELECTION_TICKS, NodeFailure, RaftNode, TICK};
+use super::{ELECTION_TICKS, NodeFailure, RaftNode, SURE_FOR, TICK};
 use crate::codec::{decode_message, decode_snapshot, encode_message};
 use crate::node_id::RaftId;
 
@@ -34,6 +34,9 @@ impl RaftNode {
             // Heartbeats wait while this thread is held up, and are refused while the voters are silent.
             let listened = if self.is_in_contact() { TICK * TICKS_AT_ONCE_MAX } else { Duration::ZERO };
             self.controller.extend_sessions(now.saturating_sub(self.now).saturating_sub(listened));
+        }
+        if self.raw.raft.state == StateRole::Leader && now.saturating_sub(self.now) > SURE_FOR {
+            self.pauses.on_pause(&self.raw.store().membership().voters);
         }
         self.now = self.now.max(now);
         if !self.needs_ticks() {
@@ -94,6 +97,7 @@ impl RaftNode {
             matches!(message.get_msg_type(), MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse);
         if is_response && message.term == self.raw.raft.term {
             self.contacts.insert(message.from, self.now);
+            self.pauses.on_response(message.from, &message.context);
             self.controller.on_raft_message(from);
         }
         self.maybe_finish_snapshot(&message);
@@ -123,8 +127,11 @@ impl RaftNode {
 
     /// Passes each message to the port, with the broker that has the target's raft id.
     pub(super) fn send(&mut self, messages: Vec<Message>) {
-        for message in messages {
+        for mut message in messages {
             let to = message.to;
+            if message.get_msg_type() == MessageType::MsgHeartbeat {
+                message.context = self.pauses.context().to_vec().into();
+            }
             if message.get_msg_type() == MessageType::MsgSnapshot {
                 self.snapshots_under_way.insert(to, self.now);
             }

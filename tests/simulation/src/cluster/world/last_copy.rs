@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use liftbridge_broker::{DiscardCopies, partition_directory};
-use liftbridge_commitlog::Volume as _;
+use liftbridge_commitlog::{Rehearsal, Volume as _};
 use liftbridge_metadata_raft::{ClusterState, Partition, ReplicaCount};
 use liftbridge_types::{Offset, SettingOverrides};
 
 use super::World;
 use super::balancing::{AUTOMATIC, BALANCING_MAX, MANUAL, REQUEST_MAX};
 use super::retention::without_limits;
-use crate::cluster::checkers::{Holding, Verdict};
+use crate::cluster::checkers::{Holding, Remainder, Verdict};
 use crate::cluster::fault::ClusterFault;
 use crate::cluster::medium::durable_files;
 use crate::cluster::process::KeyChange;
@@ -46,6 +46,10 @@ impl World {
                 missing.retain(|message| !other.has(*message));
             }
         }
+        if let (Some(first), Some(leader)) = (missing.first(), &agreed.leader) {
+            let start = self.judge_stored_start(server(leader), key, &directory, first.offset);
+            missing.retain(|message| message.offset >= start);
+        }
         // If a leader has lost its files without a trace, a copy cannot know what was committed beyond its own note.
         let is_traceless =
             missing.iter().all(|it| it.offset >= holding.high_watermark) && agreed.unclean_epoch.is_none();
@@ -55,6 +59,19 @@ impl World {
             }
             _ => Ok(()),
         }
+    }
+
+    /// A paused partition shows no log, so the world does not see what retention removes while it is open for its
+    /// replicas. Returns the start of the log on a server's disk if the offsets from `from` up to there were allowed
+    /// to go, and otherwise `from`.
+    fn judge_stored_start(&mut self, number: u64, key: PartitionKey, directory: &str, from: Offset) -> Offset {
+        // Without the server's metadata, `on_let_go` would allow everything.
+        let Some(holder) = self.servers.get(&number).filter(|it| it.state().is_some()) else { return from };
+        let Ok(log) = Rehearsal::of(&durable_files(&holder.power.volume, directory)) else { return from };
+        let kept = log.offsets();
+        let remainder = Remainder { offsets: kept.end.since(kept.start), bytes: log.view().size_bytes() };
+        let is_allowed = from < kept.start && self.on_let_go(number, key, from..kept.start, remainder).is_ok();
+        if is_allowed { kept.start } else { from }
     }
 
     /// The names of the directories in which a server keeps messages that the leader lacks.

@@ -53,7 +53,7 @@ async fn messages(server: &Server, stream: &str) -> Vec<ReceivedMessage> {
         Err(SubscribeError::NothingToRead { .. }) => Ok(Vec::new()),
         subscription => subscription?.try_collect().await,
     };
-    // A read fails if retention overtakes it, or if the leader changes.
+    // A read can fail if retention overtakes it, or if the leader changes.
     until(read, Result::is_ok).await.unwrap()
 }
 

@@ -22,8 +22,10 @@ async fn produce(server: &Server, stream: &str, count: usize) {
     }
 }
 
+/// A read that retention overtakes has old messages that are gone by its end, and then a gap. It does not count.
 async fn kept_count(server: &Server, stream: &str) -> usize {
-    messages(server, stream).await.len()
+    let offsets = async || Vec::from_iter(messages(server, stream).await.iter().map(|message| message.offset));
+    until(offsets, |offsets| offsets.is_sorted_by(|one, next| one.next() == *next)).await.len()
 }
 
 /// Waits until the stream is within its limit, and asserts that it keeps three quarters. Both may be off by a batch.

@@ -13,7 +13,7 @@ use liftbridge_proto::v1::{StoredPartition, StoredStream};
 use liftbridge_types::{HostPort, Offset};
 use prost::Message as _;
 
-use super::plan::Plan;
+use super::plan::{Kind, Plan};
 use super::wide_area::{Gateway, WideArea};
 use super::{STREAM, name_of};
 use crate::cluster::network::Network;
@@ -58,6 +58,10 @@ impl Site {
         let mut settings = Settings::roll(dice, repeating);
         settings.sync =
             if plan.loses_commits && count == 1 && index == 0 { SyncPolicy::Never } else { SyncPolicy::Commit };
+        if plan.kind == Kind::Merge("report") {
+            // The stream of conflicts goes by the defaults. A limit could remove reports before the ledger reads them.
+            settings.messages_kept = None;
+        }
         let clock_off = (dice.below(CLOCK_SKEW_MAX) >> dice.below(3).pow(3)).cast_signed();
         let clock_off = clock_off + if plan.has_wrong_clock && index == 0 { CLOCK_ERROR } else { 0 };
         let mut config = LinksConfig::default();

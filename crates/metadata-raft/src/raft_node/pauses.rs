@@ -6,8 +6,13 @@
 //! So each of raft's heartbeats carries the number of the leader's pauses as its context, which the response repeats.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-/// The times when this server led, and was held up for so long that another one may have been elected.
+/// A successor needs 1.5 s to be elected and to fence a broker. Shorter waits do not count, because a series of them
+/// would let no response count, and a busy disk would stop the publishes of all brokers.
+pub(super) const PAUSE_MIN: Duration = Duration::from_secs(1);
+
+/// The times when this server led, and was held up for so long that another one may have taken over.
 #[derive(Debug, Default)]
 pub(super) struct Pauses {
     count: u64,

@@ -6,7 +6,8 @@ use liftbridge_types::BrokerId;
 use raft::eraftpb::{Message, MessageType};
 use raft::{ProgressState, SnapshotStatus, StateRole};
 
-use super::{ELECTION_TICKS, NodeFailure, RaftNode, SURE_FOR, TICK};
+use super::pauses::PAUSE_MIN;
+use super::{ELECTION_TICKS, NodeFailure, RaftNode, TICK};
 use crate::codec::{decode_message, decode_snapshot, encode_message};
 use crate::node_id::RaftId;
 
@@ -35,7 +36,7 @@ impl RaftNode {
             let listened = if self.is_in_contact() { TICK * TICKS_AT_ONCE_MAX } else { Duration::ZERO };
             self.controller.extend_sessions(now.saturating_sub(self.now).saturating_sub(listened));
         }
-        if self.raw.raft.state == StateRole::Leader && now.saturating_sub(self.now) > SURE_FOR {
+        if self.raw.raft.state == StateRole::Leader && now.saturating_sub(self.now) > PAUSE_MIN {
             self.pauses.on_pause(&self.raw.store().membership().voters);
         }
         self.now = self.now.max(now);

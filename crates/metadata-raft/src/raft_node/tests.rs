@@ -135,23 +135,25 @@ fn a_patient_controller_does_not_take_an_election_for_contact() {
 }
 
 #[test]
-fn a_controller_that_was_held_up_does_not_take_a_waiting_response_for_contact() {
-    let mut world = World::of(4, 2);
-    let controller = world.controller().unwrap();
-    let mut response = raft::eraftpb::Message::default();
-    response.set_msg_type(raft::eraftpb::MessageType::MsgHeartbeatResponse);
-    response.from = world.node(3 - controller).unwrap().id();
-    world.now += seconds(5);
-    let node = world.servers.get_mut(&controller).unwrap().node.as_mut().unwrap();
-    response.to = node.id();
-    response.term = node.raw.raft.term;
-    response.context = node.pauses.context().to_vec().into();
-    node.advance_to(world.now).unwrap();
-    let bytes = crate::codec::encode_message(response, None).unwrap();
-    node.receive(&broker(&(3 - controller).to_string()), &bytes).unwrap();
-    assert!(!node.is_in_contact());
-    world.run_for(Duration::from_millis(100));
-    assert!(world.node(controller).unwrap().is_in_contact());
+fn a_controller_that_was_held_up_for_long_does_not_take_a_waiting_response_for_contact() {
+    for (pause, is_contact) in [(Duration::from_millis(600), true), (seconds(5), false)] {
+        let mut world = World::of(4, 2);
+        let controller = world.controller().unwrap();
+        let mut response = raft::eraftpb::Message::default();
+        response.set_msg_type(raft::eraftpb::MessageType::MsgHeartbeatResponse);
+        response.from = world.node(3 - controller).unwrap().id();
+        world.now += pause;
+        let node = world.servers.get_mut(&controller).unwrap().node.as_mut().unwrap();
+        response.to = node.id();
+        response.term = node.raw.raft.term;
+        response.context = node.pauses.context().to_vec().into();
+        node.advance_to(world.now).unwrap();
+        let bytes = crate::codec::encode_message(response, None).unwrap();
+        node.receive(&broker(&(3 - controller).to_string()), &bytes).unwrap();
+        assert_eq!(node.is_in_contact(), is_contact, "after {pause:?}");
+        world.run_for(Duration::from_millis(100));
+        assert!(world.node(controller).unwrap().is_in_contact());
+    }
 }
 
 #[test]

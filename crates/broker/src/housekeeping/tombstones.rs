@@ -128,8 +128,8 @@ impl Node {
         let log_end = if is_inherited { seen.led_from } else { seen.log_end };
         // A leader whose files were set back gives way to a longer log until it has committed a record. If it lowered
         // the end before that, it would follow without the tombstones that it has missed.
-        let is_chosen = agreed.replicas.len() == 1 || agreed.unclean_epoch == Some(agreed.leader_epoch);
-        if log_end < tombstones.removable_end && seen.high_watermark <= seen.led_from && !is_chosen {
+        let may_give_way = agreed.replicas.len() > 1 && seen.high_watermark <= seen.led_from;
+        if log_end < tombstones.removable_end && may_give_way {
             return None;
         }
         let can_all_answer = agreed.replicas.iter().all(|id| state.brokers().get(id).is_some_and(|it| !it.fenced));

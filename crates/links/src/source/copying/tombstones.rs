@@ -3,11 +3,10 @@
 use std::ops::Range;
 
 use liftbridge_broker::{CopyStart, CopyingLink, LedPartition, TrackLinkError};
-use liftbridge_proto::v1::{CopyStored, CopyWant, Gap};
+use liftbridge_proto::v1::{CopyStored, CopyWant};
 use liftbridge_types::Offset;
 
 use super::Sender;
-use crate::rules::gaps;
 use crate::state::{CopyStatus, State, waiting};
 use crate::stored::Stream;
 
@@ -20,7 +19,7 @@ impl Sender {
         led: &LedPartition,
         next: Offset,
     ) -> Result<(), CopyStatus> {
-        let start = start_of(want, &self.links.partition_state(stream, led.id().1).gaps, next);
+        let start = start_of(want, next);
         let link = CopyingLink { cluster_id: &self.caller_cluster_id, target_stream: &want.target_stream };
         let inherited_end = self.inherited_end(stream, led);
         let tracked = self.links.local().track_link(led.id(), link, start, inherited_end).await;
@@ -66,13 +65,10 @@ impl Sender {
     }
 }
 
-/// Whether the caller may have values from before `next`. Usually it shows that by a mark of its last message. But a
-/// log that ends in the gap of a takeover has no mark.
-fn start_of(want: &CopyWant, gaps: &[Gap], next: Offset) -> CopyStart {
-    let end = Offset::new(want.next);
-    let ends_in_gap = !want.is_merge && end.previous().is_some_and(|last| gaps::covers(gaps, &(last..end)));
-    let has_messages = (want.mark.is_some() || ends_in_gap) && want.after_time.is_none();
-    if has_messages { CopyStart::After(next) } else { CopyStart::Empty(next) }
+/// Whether the caller may have values from before `next`. A mark does not show that: there is none after a gap, after
+/// missed offsets, or for a merged message that compaction has removed.
+fn start_of(want: &CopyWant, next: Offset) -> CopyStart {
+    if want.next > 0 && want.after_time.is_none() { CopyStart::After(next) } else { CopyStart::Empty(next) }
 }
 
 #[cfg(test)]
@@ -80,10 +76,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mirror_that_ends_in_the_gap_of_a_takeover_is_no_new_copy() {
-        let gaps = [Gap { start: 10, end: 50, ..Gap::default() }];
-        let start = |next| start_of(&CopyWant { next, ..CopyWant::default() }, &gaps, Offset::new(next));
-        assert_eq!(start(0), CopyStart::Empty(Offset::ZERO));
-        assert_eq!(start(50), CopyStart::After(Offset::new(50)));
+    fn a_link_that_goes_on_without_a_mark_is_no_new_copy() {
+        let next = Offset::new(50);
+        assert_eq!(start_of(&CopyWant { from_start: true, ..CopyWant::default() }, next), CopyStart::Empty(next));
+        assert_eq!(start_of(&CopyWant { next: 50, ..CopyWant::default() }, next), CopyStart::After(next));
     }
 }

@@ -38,6 +38,8 @@ pub(crate) struct Segment {
     stored_by: AtomicI64,
     /// See [`Segment::removed_bytes`].
     removed_bytes: AtomicU64,
+    /// See [`Segment::hole_bytes`].
+    hole_bytes: AtomicU64,
 }
 
 /// The current end of a segment, with its counts and times.
@@ -98,6 +100,7 @@ impl Segment {
             is_locked: AtomicBool::new(false),
             stored_by: AtomicI64::new(i64::MAX),
             removed_bytes: AtomicU64::new(0),
+            hole_bytes: AtomicU64::new(0),
         }
     }
 
@@ -178,6 +181,15 @@ impl Segment {
 
     pub(crate) fn note_removed_bytes(&self, bytes: u64) {
         self.removed_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// The size of the hole that was punched into its file since the log was opened.
+    pub(crate) fn hole_bytes(&self) -> u64 {
+        self.hole_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn note_hole_bytes(&self, bytes: u64) {
+        self.hole_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// The bytes of the batches that the log still keeps.

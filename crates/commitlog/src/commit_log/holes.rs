@@ -20,7 +20,7 @@ const ROLLED_HOLE_BYTES_MIN: u64 = 256 * 1024;
 /// encrypted. A new hole there would make each pass copy the segment.
 const HOLE_BYTES_MIN: u64 = 2 * HEADER_BYTES as u64;
 
-/// Only a hole of at least this size is punched before the log start is durable. A smaller one may not even make room
+/// Only a hole that frees this much is punched before the log start is durable. A smaller one may not even make room
 /// for the files of the checkpoint.
 const EARLY_HOLE_BYTES_MIN: u64 = 64 * 1024;
 
@@ -81,12 +81,15 @@ impl CommitLog {
             return Ok(());
         }
         let is_start_durable = self.store_start(high_watermark)?;
-        if !is_start_durable && bytes < EARLY_HOLE_BYTES_MIN {
+        if !is_start_durable && bytes.saturating_sub(first.hole_bytes()) < EARLY_HOLE_BYTES_MIN {
             return Ok(());
         }
         let punched = first.open_file(self.storage())?.punch_hole(bytes);
         let punched = punched.map_err(|error| LogError::new("free a part of", first.log_name(), error).into());
         let is_punched = tolerate_full_disk(punched)?.is_some();
+        if is_punched {
+            first.note_hole_bytes(bytes);
+        }
 
         // A full disk has room for the new log start only now. After a crash before that, the removed records count as
         // damaged until they are removed again.

@@ -197,6 +197,22 @@ fn a_small_hole_waits_for_the_checkpoint_that_a_full_disk_has_refused() {
     assert!(hole_bytes(&storage) > 0);
 }
 
+#[test]
+fn a_large_hole_does_not_grow_by_a_little_before_the_checkpoint() {
+    let volume = FaultyVolume::new(1);
+    let storage = volume.directory("log");
+    let mut log = opened(&storage, one_segment()).0;
+    append_synced(&mut log, 1000);
+    log.roll().unwrap();
+    log.trim(Offset::new(900), Offset::new(1000)).unwrap();
+    let before = hole_bytes(&storage);
+    assert!(before > 64 * 1024);
+
+    volume.limit_free_bytes(Some(0));
+    log.trim(Offset::new(903), Offset::new(1000)).unwrap();
+    assert_eq!(hole_bytes(&storage), before);
+}
+
 /// The disk is full during a trim and has room after it. The power fails at each operation of that time.
 #[test]
 fn a_power_cut_on_a_full_disk_loses_no_record_after_the_new_start() {

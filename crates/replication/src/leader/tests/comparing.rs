@@ -48,19 +48,28 @@ fn a_restarted_leader_gives_way_to_an_incomplete_follower_only_after_the_wait_fo
 /// it stopped. So its high watermark on disk does not show them.
 #[test]
 fn a_later_epoch_counts_for_a_follower_that_has_committed_as_far_as_the_leaders_log_goes() {
-    for (high_watermark, gives_way) in [(2, false), (3, true)] {
+    let gives_way = |last_epoch, high_watermark, unclean_epoch: Option<u64>| {
         let position = Body::Position {
             incarnation: BrokerIncarnation::new(9),
-            tail: tail(Some(6), 5),
+            tail: tail(last_epoch, 5),
             durable_end: Offset::new(5),
             high_watermark: Offset::new(high_watermark),
             damaged: Damage::default(),
             full: false,
         };
         let mut fixture = restarted(None, log(&[(5, 0)], 3, 3, 2));
+        let epoch = PartitionEpoch::new(31);
+        let unclean_epoch = unclean_epoch.map(LeaderEpoch::new);
+        let assignment = Assignment { epoch, unclean_epoch, ..fixture.leader.assignment().clone() };
+        fixture.step(Event::Assigned(Box::new(assignment)));
         fixture.hear("c", position);
-        assert_eq!(fixture.tick(10).contains(&to("c")), gives_way);
-    }
+        fixture.tick(10).contains(&to("c"))
+    };
+    assert!(gives_way(Some(6), 3, None));
+    assert!(!gives_way(Some(6), 2, None));
+    assert!(gives_way(Some(6), 3, Some(4)));
+    assert!(!gives_way(Some(6), 3, Some(7)), "the election may have given up its records");
+    assert!(!gives_way(None, 3, None), "an emptied log has no record to save");
 }
 
 /// Retention has emptied a log, so it has no epoch that could be the later one.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use liftbridge_broker::{CheckedBatch, LedPartition, MergeTerms, PublishError};
 use liftbridge_commitlog::{Batch, EncodedBatch, MergeWriter, Record, merged_offset};
-use liftbridge_proto::v1::{CopyMark, CopyWant};
+use liftbridge_proto::v1::{CopyMark, CopyWant, StoredFeed};
 use liftbridge_types::{
     Header, MESSAGE_ID_HEADER, Message, ORIGIN_HEADER, Offset, Origin, PartitionId, ProducerId, Timestamp,
 };
@@ -88,19 +88,7 @@ impl Fetcher {
             next = next.max(own_start);
             want.next = next.get();
         }
-        let (slot, first) = match self.open(want).await.map_err(CopyStatus::from) {
-            Err(status) if status.state == State::Parted => {
-                if saved.accepted == State::Parted.name() {
-                    return self.start_new_incarnation(mark).await;
-                }
-                self.update_progress(|progress| objections::raise(progress, State::Parted)).await?;
-                return Err(CopyStatus { detail: format!("{}. {REFILL_ADVICE}", status.detail), ..status });
-            }
-            opened => opened?,
-        };
-        if objections::has_parted(&saved) {
-            self.update_progress(objections::clear_parted).await?;
-        }
+        let (slot, first) = self.open_unless_parted(want, &saved, mark).await?;
         // The source has chosen the start. What it loses from there on counts as missed.
         if is_first_contact {
             next = Offset::new(first.piece.start);
@@ -131,11 +119,42 @@ impl Fetcher {
         if let Some(backlog) = merge.recovery.backlog() {
             drop(first);
             drop(slot);
-            return Box::pin(merge.copy_backlog(backlog)).await;
+            // The source may have removed tombstones while the backlog was interrupted.
+            let (slot, first) = Box::pin(self.open_unless_parted(backlog, &saved, mark)).await?;
+            self.forget_parting(&saved).await?;
+            return Box::pin(merge.copy_backlog(slot, first)).await;
         }
+        self.forget_parting(&saved).await?;
         let Err(status) = merge.copy(slot, first).await;
         let _ = merge.save_passed_range().await;
         Err(status)
+    }
+
+    /// If the source says that the logs have parted, this objects, or begins anew once an operator has accepted that.
+    async fn open_unless_parted(
+        &self,
+        want: CopyWant,
+        saved: &StoredFeed,
+        mark: Option<CopyMark>,
+    ) -> Result<(Slot, ReceivedPiece), CopyStatus> {
+        match self.open(want).await.map_err(CopyStatus::from) {
+            Err(status) if status.state == State::Parted => {
+                if saved.accepted == State::Parted.name() {
+                    let Err(status) = self.start_new_incarnation(mark).await;
+                    return Err(status);
+                }
+                self.update_progress(|progress| objections::raise(progress, State::Parted)).await?;
+                Err(CopyStatus { detail: format!("{}. {REFILL_ADVICE}", status.detail), ..status })
+            }
+            opened => opened,
+        }
+    }
+
+    async fn forget_parting(&self, saved: &StoredFeed) -> Result<(), CopyStatus> {
+        if objections::has_parted(saved) {
+            self.update_progress(objections::clear_parted).await?;
+        }
+        Ok(())
     }
 
     /// An index of the records here that can beat those of `producer`.
@@ -187,9 +206,8 @@ impl Merge<'_> {
     }
 
     /// Reads the source's log before the position again, for the other origins only. Then the attempt ends.
-    async fn copy_backlog(mut self, want: CopyWant) -> Result<Infallible, CopyStatus> {
+    async fn copy_backlog(mut self, slot: Slot, first: ReceivedPiece) -> Result<Infallible, CopyStatus> {
         let end = self.next.max(self.own_start);
-        let (slot, first) = self.fetcher.open(want).await?;
         self.next = Offset::new(first.piece.start);
         self.own_start = Offset::MAX;
         let copied = self.copy_up_to(end, slot, first).await;

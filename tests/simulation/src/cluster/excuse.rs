@@ -30,12 +30,14 @@ pub(super) enum Excuse {
     CompactedGap,
     /// A reader passes offsets that some replica has removed, or was asked to remove. It may have read another one.
     RemovedGap,
+    /// A log lacks offsets that were lost before they were committed, and that an operator has given up.
+    UncommittedGap,
     /// The checkers could not read some records when they were committed, because their log was closed at once.
     Unseen,
 }
 
 impl Excuse {
-    pub(super) const ALL: [Self; 14] = [
+    pub(super) const ALL: [Self; 15] = [
         Self::GivenUp,
         Self::Rot,
         Self::HarmedFiles,
@@ -49,6 +51,7 @@ impl Excuse {
         Self::UnreadStamps,
         Self::CompactedGap,
         Self::RemovedGap,
+        Self::UncommittedGap,
         Self::Unseen,
     ];
 
@@ -68,6 +71,7 @@ impl Excuse {
             Self::UnreadStamps => "excuse: table without the stamps of removed batches",
             Self::CompactedGap => "excuse: gap in a compacted stream",
             Self::RemovedGap => "excuse: gap of removed messages",
+            Self::UncommittedGap => "excuse: gap of uncommitted messages",
             Self::Unseen => "excuse: commit that the checkers could not read",
         }
     }

@@ -1,5 +1,5 @@
-//! Rule: a log has each of its offsets once and in order, except for records that compaction has removed. A message
-//! is stored at one offset only.
+//! Rule: a log has each of its offsets once and in order, except for records that compaction has removed, and
+//! uncommitted ones that an operator has given up. A message is stored at one offset only.
 
 use std::collections::BTreeMap;
 
@@ -33,8 +33,12 @@ impl Offsets {
         }
     }
 
-    /// Checks a whole log.
-    pub(in crate::cluster) fn check(partition: PartitionKey, contents: &Contents) -> Verdict {
+    /// Checks a whole log. `is_gap` tells the offsets that an operator has given up.
+    pub(in crate::cluster) fn check(
+        partition: PartitionKey,
+        contents: &Contents,
+        is_gap: &dyn Fn(Offset) -> bool,
+    ) -> Verdict {
         let mut values = BTreeMap::new();
         let mut next = contents.offsets.start;
         let mut records = contents.records.iter().peekable();
@@ -46,7 +50,7 @@ impl Offsets {
                 next = next.next();
             } else if let Some(damaged) = contents.damaged.iter().find(|damaged| damaged.contains(&next)) {
                 next = damaged.end;
-            } else if contents.is_compacted {
+            } else if contents.is_compacted || is_gap(next) {
                 next = next.next();
             } else {
                 return Err(format!("{partition} has no offset {next}: the log is {:?}", contents.offsets));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use liftbridge_types::Offset;
 use liftbridge_types::internal_streams::SCHEMAS;
 
 use super::World;
@@ -30,6 +31,12 @@ impl World {
 
     pub(super) fn is_given_up(&self, partition: PartitionKey) -> bool {
         self.excuses(Excuse::GivenUp, self.given_up.contains(&partition))
+    }
+
+    /// Passes the uncommitted offsets at `from` that an operator has given up. Without any, it returns `from`.
+    pub(super) fn end_of_gap(&self, partition: PartitionKey, from: Offset) -> Offset {
+        let end = self.rules.replicas.end_of_gap(partition, from);
+        if self.excuses(Excuse::UncommittedGap, end > from) { end } else { from }
     }
 
     /// Whether a partition of the servers' own streams was given up, except for transactions, queues or schemas.

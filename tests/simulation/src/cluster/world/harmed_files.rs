@@ -46,6 +46,8 @@ pub(super) struct Harmed {
     to_report: BTreeMap<PartitionKey, Offset>,
     /// Copies that replicas must keep although their leader may have lost them without a trace.
     to_keep: Vec<KeptCopy>,
+    /// What was committed before the harm. A sole in-sync replica later shows a watermark beyond damaged offsets too.
+    committed_ends: BTreeMap<PartitionKey, Offset>,
 }
 
 #[derive(Debug)]
@@ -97,7 +99,8 @@ impl World {
         let Some(exposed) = self.end_all_servers(victim)? else { return Ok(true) };
         let late = self.choose_late(victim, behind);
         let mut plan = Plan { victim, late, allows_loss: self.dice.percent(25), older };
-        self.harmed = Some(Harmed { server: victim, ..Harmed::default() });
+        let committed_ends = exposed.iter().map(|it| (it.key, self.rules.watermarks.highest(it.key))).collect();
+        self.harmed = Some(Harmed { server: victim, committed_ends, ..Harmed::default() });
         match self.dice.percent(20) && exposed.iter().all(|it| it.compares && !it.complete.is_empty()) {
             true => self.harm_server_file(&mut plan)?,
             false => self.harm_partitions(&plan, &exposed)?,
@@ -128,13 +131,17 @@ impl World {
 
     /// Ends the waits that no replica can end, as an operator would when all servers are back. With a minimum of one,
     /// the cluster does not know which follower has every committed record. The usual rules go on checking that none
-    /// of them is given up.
+    /// of them is given up. An index also shows the loss of uncommitted records, whose offsets become a gap.
     pub(super) fn end_hopeless_waits(&mut self) -> Result<(), String> {
         let are_all_back = self.servers.values().all(Server::serves);
         let Some(state) = self.furthest_state().filter(|_| are_all_back) else { return Ok(()) };
         for stream in state.streams().iter().filter(|stream| stream.overrides.min_isr == Some(1)) {
             for (partition, agreed) in stream.numbered_partitions() {
-                if self.waits_in_vain(PartitionKey { stream: stream.id, partition }, agreed) {
+                let key = PartitionKey { stream: stream.id, partition };
+                if let Some(loss) = agreed.loss.as_ref().filter(|_| self.waits_in_vain(key, agreed)) {
+                    let before_harm = self.harmed.as_ref().and_then(|harmed| harmed.committed_ends.get(&key));
+                    let committed_end = before_harm.copied().unwrap_or_else(|| self.rules.watermarks.highest(key));
+                    self.rules.replicas.on_wait_ended(key, &loss.offsets, committed_end);
                     self.count("waits that an operator ended");
                     self.elect_uncleanly(stream, partition)?;
                 }

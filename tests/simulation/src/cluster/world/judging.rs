@@ -202,7 +202,8 @@ impl World {
         let of_server = |broken: String| format!("server {number}: {broken}");
         self.rules.acked.check(partition, &contents, before).map_err(of_server)?;
         self.rules.readers.check(partition, &contents, before).map_err(of_server)?;
-        Offsets::check(partition, &contents).map_err(of_server)
+        let is_gap = |offset: Offset| self.end_of_gap(partition, offset) > offset;
+        Offsets::check(partition, &contents, &is_gap).map_err(of_server)
     }
 
     /// The contents of a log; `None` if it cannot be read.

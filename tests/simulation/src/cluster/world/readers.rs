@@ -50,6 +50,9 @@ impl World {
         let log_start = self.replica(number, key).and_then(|replica| replica.log_start).unwrap_or_default();
         let (mut next, is_compacted) = (from.max(log_start), self.compacted.contains(&key.stream));
         for seen in &found.seen {
+            if next < seen.offset {
+                next = self.end_of_gap(key, next);
+            }
             let is_gap = next < seen.offset && !found.damaged.iter().any(|damaged| damaged.contains(&next));
             // After an unclean election, readers skip the offsets of the lost messages.
             if is_gap && !is_compacted && !self.is_given_up(key) {
@@ -75,7 +78,7 @@ impl World {
             if *offset >= end {
                 return broken(", which is not committed");
             }
-            if *offset < next || *offset > next && !self.may_skip_to(read, *offset) {
+            if *offset < next || *offset > next && !self.may_skip_to(read, next, *offset) {
                 return broken("");
             }
             self.rules.replicas.check_read(*partition, *offset, value)?;
@@ -83,16 +86,18 @@ impl World {
             self.count(way.name());
             next = offset.next();
         }
-        match read.end.filter(|passed| *passed > next && (*passed > end || !self.may_skip_to(read, *passed))) {
+        match read.end.filter(|passed| *passed > next && (*passed > end || !self.may_skip_to(read, next, *passed))) {
             Some(passed) => Err(format!("a reader of {partition} ({way:?}) is at {next}, and is sent on to {passed}")),
             None => Ok(()),
         }
     }
 
     /// Kafka's clients never pass removed messages. They get an error, and decide by themselves.
-    fn may_skip_to(&self, Read { way, partition, .. }: &Read, offset: Offset) -> bool {
+    fn may_skip_to(&self, Read { way, partition, .. }: &Read, next: Offset, offset: Offset) -> bool {
+        let first_kept = if *way == ReadWay::Kafka { next } else { next.max(self.removed_to(*partition)) };
         self.excuses(Excuse::CompactedGap, self.compacted.contains(&partition.stream))
-            || self.excuses(Excuse::RemovedGap, *way != ReadWay::Kafka && offset <= self.removed_to(*partition))
+            || self.excuses(Excuse::RemovedGap, offset <= first_kept)
+            || offset <= self.end_of_gap(*partition, first_kept)
     }
 
     /// Kafka's clients start anew when they get this answer. They ask only for offsets that were committed.

@@ -294,13 +294,17 @@ impl World {
                 let replica = self.replica(source.server, source.partition)?;
                 Some((replica.view()?.log_start(), replica.log_end()))
             };
-            // Messages that were removed before they were read do not count.
+            // Messages that were removed before they were read do not count, nor does a gap at the end of the log.
             let is_behind = |reading: &Reading| {
                 // A consumer reads nothing while the answer to a move of its group is missing.
                 let place = |source: &Source| GroupPartition { group: group.clone(), partition: source.partition };
                 let is_moving = reading.source.as_ref().is_some_and(|source| self.moving.contains(&place(source)));
-                let ends = reading.source.as_ref().and_then(ends);
-                !is_moving && ends.is_none_or(|(log_start, log_end)| reading.committed.max(log_start) < log_end)
+                let has_read_all = |source: &Source| {
+                    ends(source).is_some_and(|(log_start, log_end)| {
+                        self.end_of_gap(source.partition, reading.committed.max(log_start)) >= log_end
+                    })
+                };
+                !is_moving && !reading.source.as_ref().is_some_and(has_read_all)
             };
             let behind = readings.iter().find(|(_, reading)| is_behind(reading));
             behind.map(|(key, reading)| format!("{id} of {group} has not read {key:?} to its end: {reading:?}"))

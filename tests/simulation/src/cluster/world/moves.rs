@@ -91,7 +91,10 @@ impl World {
             if self.now > end {
                 return Err(format!("the new partition {key} takes nothing"));
             }
-            if let Some((leader, _)) = self.some_replica(|it| it.sight.leads && it.target().key == key) {
+            // One message at a time. `first` may be a follower, which gets one for each round trip if its window is
+            // small. The leader would meanwhile store more than the throttle lets through in `MOVING_MAX`.
+            let is_answered = self.producers.requests.values().all(|request| request.partition != key);
+            if is_answered && let Some((leader, _)) = self.some_replica(|it| it.sight.leads && it.target().key == key) {
                 let mut value = self.new_value();
                 value.resize(VALUE_BYTES, b'.');
                 self.send_parcels(leader, key, vec![Parcel::new(vec![(value, None)])], false)?;

@@ -50,7 +50,7 @@ class Run:
             cleanup.callback(installation.close)
             try:
                 self.set_up(installation)
-                self.cut_under_load(installation)
+                self.cut_under_load(installation, cleanup)
             except BaseException:
                 if self.options.keep:
                     installation.keep(self.options.keep)
@@ -65,9 +65,11 @@ class Run:
                 machine.make_synced_directory(machine.data)
         installation.start()
 
-    def cut_under_load(self, installation: Installation) -> None:
+    def cut_under_load(self, installation: Installation, cleanup: ExitStack) -> None:
         patience = PATIENCE_WITH_A_PLANT if self.options.plant else PATIENCE
         load = Load(installation, self.options.clients, self.totals, patience)
+        # After a failure too, or the operator writes the key file again while its directory is removed.
+        cleanup.callback(load.stop)
         for machine in installation.machines:
             machine.disk.behave(ignored_syncs=self.plant.ignored_syncs)
         for _ in range(self.options.cuts_per_disk):

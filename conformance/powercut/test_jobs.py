@@ -2,8 +2,10 @@
 
 import time
 from collections import Counter
+from unittest.mock import Mock
 
 from clients.jobs import Job, Jobs, Progress
+from clients.queues import QueueUser
 
 
 def jobs_of(*listed):
@@ -30,3 +32,9 @@ def test_rejected_job_has_exactly_one_dead_letter():
     jobs = jobs_of(Job("first", "key", "reject", is_stored=True, progress=Progress.DONE))
     fault_counts = [len(list(jobs.faults_of_the_rest(time.time(), Counter(first=count)))) for count in range(3)]
     assert fault_counts == [1, 0, 1]
+
+
+def test_stalling_jobs_never_block_all_keys():
+    user = QueueUser(Mock())
+    jobs = [user._new_job() for _ in range(10_000)]
+    assert {job.key for job in jobs if job.stalling} < {job.key for job in jobs}

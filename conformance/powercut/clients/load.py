@@ -93,10 +93,14 @@ class Load:
         if faults:
             raise Fault("\n".join(faults))
 
-    def close(self) -> None:
+    def stop(self) -> None:
+        """Ends the threads. Unlike `close`, this needs no server that answers."""
         self.context.is_closed = True
         for thread in self.threads:
             thread.join(5)
+
+    def close(self) -> None:
+        self.stop()
         for client in self.clients.values():
             client.close()
 

@@ -23,6 +23,8 @@ DEAD_LETTERS = Partition(f"{NAME}.dead", 0)
 # No job runs out of attempts, so only a `reject` makes a dead letter.
 FLAGS = ["--streams", JOBS.name, "--order", "key", "--lock", "1s", "--retry", "500ms", "--tries", "1000"]
 KEY_COUNT = 20
+# A stalling job blocks its key until the next check. If it could have any key, a long load would block them all.
+STALLING_KEY_COUNT = 15
 DRAIN_SECONDS_MAX = 60
 # The queue's own figures may lag. So they must say for so long that nothing is left.
 IDLE_SECONDS = 3
@@ -63,11 +65,12 @@ class QueueUser(Client):
     def _new_job(self) -> Job:
         count = len(self.jobs.by_label)
         # The kinds take turns, so that the first few jobs have all of them.
+        stalling = {3: "retry", 8: "nothing"}.get(count % 16)
         job = Job(
             label=f"job{count}",
-            key=f"key-{random.randrange(KEY_COUNT)}",
+            key=f"key-{random.randrange(STALLING_KEY_COUNT if stalling else KEY_COUNT)}",
             final_outcome="reject" if count % 5 == 2 else "ack",
-            stalling={3: "retry", 8: "nothing"}.get(count % 16),
+            stalling=stalling,
         )
         self.jobs.by_label[job.label] = job
         return job

@@ -24,8 +24,10 @@ async fn produce(server: &Server, stream: &str, count: usize) {
 
 /// A read that retention overtakes has old messages that are gone by its end, and then a gap. It does not count.
 async fn kept_count(server: &Server, stream: &str) -> usize {
-    let offsets = async || Vec::from_iter(messages(server, stream).await.iter().map(|message| message.offset));
-    until(offsets, |offsets| offsets.is_sorted_by(|one, next| one.next() == *next)).await.len()
+    // Without the boxes, three nested waits overflow the stack of a debug build.
+    let read = || Box::pin(messages(server, stream));
+    let offsets = async || Vec::from_iter(read().await.iter().map(|message| message.offset));
+    Box::pin(until(offsets, |offsets| offsets.is_sorted_by(|one, next| one.next() == *next))).await.len()
 }
 
 /// Waits until the stream is within its limit, and asserts that it keeps three quarters. Both may be off by a batch.

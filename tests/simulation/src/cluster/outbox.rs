@@ -1,12 +1,14 @@
 //! All messages and reports of a server go through here, so that a server without power cannot send any.
+//! Only the world still learns of its commits.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use liftbridge_commitlog::FaultyVolume;
+use liftbridge_types::Offset;
 use parking_lot::Mutex;
 
-use super::words::Said;
+use super::words::{PartitionKey, Said};
 
 /// The power supply of a server, and the volume that depends on it.
 #[derive(Clone, Debug)]
@@ -70,7 +72,39 @@ impl Outbox {
         }
     }
 
+    /// A partition acknowledges in its turn, and the commit is reported after all turns and the journal's sync. If the
+    /// power fails in between, the ack has left the server, so the world must learn of the commit too.
+    pub(super) fn say_committed(&self, partition: PartitionKey, end: Offset) {
+        let said = if self.has_power() {
+            Said::Committed { partition, end }
+        } else {
+            Said::CommittedAtPowerCut { partition, end }
+        };
+        self.said.lock().push(said);
+    }
+
     pub(super) fn take(&self) -> Vec<Said> {
         std::mem::take(&mut *self.said.lock())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_commitlog::Volume as _;
+    use liftbridge_types::{PartitionId, StreamId};
+
+    use super::*;
+
+    #[test]
+    fn a_server_without_power_reports_only_its_commits() {
+        let partition = PartitionKey { stream: StreamId::new(1), partition: PartitionId::default() };
+        let power = Power::new(FaultyVolume::new(1));
+        let outbox = Outbox::new(power.clone());
+        outbox.say_committed(partition, Offset::new(11));
+        power.cut_after(0);
+        assert!(power.volume.list_directories("streams").is_err());
+        outbox.say(Said::Vacated { partition });
+        outbox.say_committed(partition, Offset::new(13));
+        assert!(matches!(outbox.take()[..], [Said::Committed { .. }, Said::CommittedAtPowerCut { .. }]));
     }
 }

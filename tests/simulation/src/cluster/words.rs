@@ -236,7 +236,7 @@ pub(super) struct Leadership {
     pub(super) incarnation: BrokerIncarnation,
 }
 
-/// A message or a report of a server. A server without power sends none.
+/// A message or a report of a server. A server without power sends none, and reports only its commits.
 #[derive(Debug)]
 pub(super) enum Said {
     Packet {
@@ -292,6 +292,11 @@ pub(super) enum Said {
     },
     /// To readers: everything before this offset is committed.
     Committed {
+        partition: PartitionKey,
+        end: Offset,
+    },
+    /// The same if the power has failed before the report. The records cannot be read then.
+    CommittedAtPowerCut {
         partition: PartitionKey,
         end: Offset,
     },

@@ -97,7 +97,7 @@ impl Parts {
         let is_back = before.offline.is_some() && replica.sight.offline.is_none();
         if end != before.high_watermark || is_back {
             self.witness.on_vouched(partition, Vouching::Showing, end);
-            say(Said::Committed { partition, end });
+            self.outbox.say_committed(partition, end);
         }
     }
 }

@@ -47,6 +47,7 @@ impl World {
                 check_vouched(number, partition, vouching, end, durable_end)
             }
             Said::Committed { partition, end } => self.on_committed(number, partition, end),
+            Said::CommittedAtPowerCut { partition, end } => self.on_committed_at_power_cut(partition, end),
             Said::Leads { partition, leadership } => self.on_leads(number, partition, leadership),
             Said::Offline { partition, reason } => {
                 self.trace.tell(format!("{:?} {partition} is offline on server {number}: {reason}", self.now));

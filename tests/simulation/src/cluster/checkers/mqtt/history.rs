@@ -21,6 +21,8 @@ pub(in crate::cluster) struct History {
     pub(in crate::cluster) resent: BTreeSet<u64>,
     pub(in crate::cluster) wills: BTreeMap<u64, Will>,
     pub(in crate::cluster) copies: BTreeMap<u64, Vec<StoredCopy>>,
+    /// The commits of servers whose power failed before their logs were read, oldest first.
+    unread_commits: Vec<UnreadCommit>,
     /// By client id.
     pub(in crate::cluster) subscriptions: BTreeMap<String, Subscription>,
     /// The ids of the clients whose sessions are not persistent.
@@ -65,6 +67,14 @@ pub(in crate::cluster) struct StoredCopy {
     pub(in crate::cluster) partition: PartitionKey,
     pub(in crate::cluster) offset: Offset,
     pub(in crate::cluster) committed_at: Duration,
+}
+
+/// A high watermark that a server had reached when its power failed.
+#[derive(Debug)]
+struct UnreadCommit {
+    partition: PartitionKey,
+    end: Offset,
+    at: Duration,
 }
 
 /// The subscription of one client to all topics with a prefix.
@@ -118,6 +128,15 @@ impl History {
         number.ok_or_else(|| format!("nobody has published {message:?}"))
     }
 
+    pub(in crate::cluster) fn note_unread_commit(&mut self, partition: PartitionKey, end: Offset, at: Duration) {
+        self.unread_commits.push(UnreadCommit { partition, end, at });
+    }
+
+    /// The time of the first unread commit that includes this offset.
+    pub(in crate::cluster) fn unread_commit_at(&self, partition: PartitionKey, offset: Offset) -> Option<Duration> {
+        self.unread_commits.iter().find(|it| it.partition == partition && offset < it.end).map(|it| it.at)
+    }
+
     /// The sessions that `__mqtt` has now.
     pub(in crate::cluster) fn sessions(&self) -> impl Iterator<Item = &StoredSession> {
         self.tables.values().flat_map(|log| {
@@ -159,5 +178,22 @@ impl History {
             facts.push(format!("offset {offset} of {partition} at {committed_at:?}"));
         }
         format!("{kind} {number} ({})", facts.join(", "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use liftbridge_types::{PartitionId, StreamId};
+
+    use super::*;
+
+    #[test]
+    fn an_unread_commit_dates_only_the_records_before_its_end() {
+        let key = |stream| PartitionKey { stream: StreamId::new(stream), partition: PartitionId::default() };
+        let mut history = History::default();
+        history.note_unread_commit(key(1), Offset::new(13), Duration::from_secs(18));
+        history.note_unread_commit(key(1), Offset::new(14), Duration::from_secs(30));
+        let second = |stream, offset| history.unread_commit_at(key(stream), Offset::new(offset)).map(|at| at.as_secs());
+        assert_eq!([second(1, 12), second(1, 13), second(1, 14), second(2, 12)], [Some(18), Some(30), None, None]);
     }
 }

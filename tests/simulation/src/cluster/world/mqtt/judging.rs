@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use liftbridge_mqtt_state::{RoutedMessage, StoredSession, decode};
+use liftbridge_types::Offset;
 use liftbridge_types::internal_streams::{MQTT_RETAINED, MQTT_SESSIONS};
 
 use super::{Fleet, World};
@@ -32,8 +33,21 @@ impl World {
             return self.on_table_record(partition, seen);
         }
         let number = number_of(&seen.value).ok_or_else(|| format!("nobody has published {seen:?}"))?;
-        let copy = StoredCopy { stream, partition, offset: seen.offset, committed_at: self.now };
+        let committed_at = self.fleet.history.unread_commit_at(partition, seen.offset).unwrap_or(self.now);
+        let copy = StoredCopy { stream, partition, offset: seen.offset, committed_at };
         self.fleet.history.copies.entry(number).or_default().push(copy);
+        Ok(())
+    }
+
+    /// Notes the time of a commit whose records the world will read later, on any server.
+    pub(in crate::cluster::world) fn on_committed_at_power_cut(
+        &mut self,
+        partition: PartitionKey,
+        end: Offset,
+    ) -> Verdict {
+        if is_mqtt_stream(self.stream_of(partition)) {
+            self.fleet.history.note_unread_commit(partition, end, self.now);
+        }
         Ok(())
     }
 

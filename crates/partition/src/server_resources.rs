@@ -40,6 +40,10 @@ const MESSAGE_BYTES_LIMIT: usize = BATCH_BYTES_MAX as usize / 2;
 /// or the next one might fill the disk again.
 const ROOM_BYTES_MIN: u64 = 4 * 1024 * 1024;
 
+/// How long retention goes on making room after the disk was last found full. All partitions of a stream get a new
+/// limit within this time.
+const MAKING_ROOM_TIME: Duration = Duration::from_mins(1);
+
 /// The limits that apply to every partition.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
@@ -112,6 +116,8 @@ pub(crate) struct ServerResources {
     pub(crate) released_copies: Mutex<Vec<KeptCopy>>,
     /// Whether log files may have holes.
     pub(crate) punches_holes: AtomicBool,
+    /// When the disk was last found full, in the clock's elapsed time.
+    found_full_at: Mutex<Option<Duration>>,
 }
 
 impl ServerResources {
@@ -146,6 +152,7 @@ impl ServerResources {
             agreed_producers: RwLock::default(),
             released_copies: Mutex::default(),
             punches_holes: AtomicBool::new(false),
+            found_full_at: Mutex::default(),
             move_throttle: Mutex::default(),
             metrics: Metrics::new(config.stream_metrics),
             links: Arc::clone(&config.links),
@@ -169,7 +176,18 @@ impl ServerResources {
 
     /// Whether a disk that was full has room again, as far as the volume can tell.
     pub(crate) fn has_room(&self) -> bool {
-        self.volume.free_bytes().is_none_or(|free| free >= ROOM_BYTES_MIN)
+        let has_room = self.volume.free_bytes().is_none_or(|free| free >= ROOM_BYTES_MIN);
+        if !has_room {
+            *self.found_full_at.lock() = Some(self.clock.elapsed());
+        }
+        has_room
+    }
+
+    /// Whether retention has to free all that its limits allow: the disk is full, or was a moment ago. Otherwise the
+    /// first partitions of a stream would free a few megabytes, and the others would see no need any more.
+    pub(crate) fn needs_room(&self) -> bool {
+        !self.has_room()
+            || self.found_full_at.lock().is_some_and(|at| self.clock.elapsed().saturating_sub(at) < MAKING_ROOM_TIME)
     }
 
     /// Notes an error of a file operation, which may be due to a shortage.

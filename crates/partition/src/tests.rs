@@ -2,6 +2,7 @@
 
 mod compacting;
 mod explain;
+mod full_disk;
 mod lifecycle;
 mod producers;
 mod publishing;

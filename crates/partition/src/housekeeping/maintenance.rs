@@ -129,7 +129,7 @@ impl<'a> LogMaintenance<'a> {
         log.set_removal_rules(context.server.removal_rules(self.settings));
         let clock = &context.server.clock;
         let mut cleaning = Cleaning::new(clock.is_confirmed().then(|| clock.now()), high_watermark);
-        cleaning.needs_room = !context.server.has_room();
+        cleaning.needs_room = context.server.needs_room();
         // Remove records that an earlier trim could not remove.
         let trimmed = log.trim(trimmed_to, high_watermark);
         let cleaned = trimmed.and_then(|()| log.clean_as(cleaning));

@@ -193,7 +193,7 @@ impl Turn<'_> {
         self.begin_idling();
         self.plan_cleaning();
         // An operator who shortens the retention on a full disk waits for the room.
-        if !self.context.server.has_room() {
+        if self.context.server.needs_room() {
             self.catch_up_paused();
             self.clean_now();
         }

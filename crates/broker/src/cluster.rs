@@ -2,6 +2,7 @@
 
 mod agreement;
 mod call_timeout;
+mod contact;
 mod lifecycle;
 mod majority;
 mod member;

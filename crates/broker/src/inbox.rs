@@ -49,6 +49,7 @@ impl PeerInbox for Inbox {
 
     fn on_link(&self, peer: &BrokerId, is_up: bool) {
         if let Some(node) = self.node.upgrade() {
+            node.member.contact.on_link(peer, is_up);
             node.replicas.on_link(peer, is_up);
         }
     }

@@ -4,6 +4,7 @@
 pub(crate) mod clocks;
 mod committed_changes;
 mod disk_speed;
+mod flapping;
 mod healing;
 pub(crate) mod kept_copies;
 mod proposing;
@@ -13,6 +14,7 @@ pub(crate) mod tombstones;
 
 pub(crate) use committed_changes::{AllStreams, CommittedChanges, Work};
 pub(crate) use disk_speed::{CHECKS_PER_TIMEOUT, DiskCheck, DiskHistory};
+pub(crate) use flapping::Outages;
 pub(crate) use healing::{DuePlan, Healing};
 pub(crate) use proposing::{AfterAttempt, Attempts, Proposer, no_controller, proposer};
 pub(crate) use registering::{Registration, RegistrationStep};

@@ -1,16 +1,16 @@
 //! Finds partitions whose leadership should go back to the preferred leader, the first replica, or leave a broker
-//! that stops or is in maintenance.
+//! that stops, is in maintenance, or has broken network links.
 //!
 //! Each leader gives back its own leaderships, because only the leader knows a moment when no write is under way. It
 //! gives back a few at a time, so that a broker that comes back does not get all of them at once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use liftbridge_types::BrokerId;
 
 use crate::cluster_state::ClusterState;
 use crate::command::{MoveLeader, PartitionName};
-use crate::state::{Brokers, DiskSpeed, Partition, Stream, Streams};
+use crate::state::{BrokenLink, Brokers, DiskSpeed, Partition, Stream, Streams};
 
 /// The most leaderships that are given back at once. This happens once a second at most.
 pub(crate) const MOVES_AT_ONCE_MAX: usize = 512;
@@ -19,23 +19,101 @@ const ELECTIONS_AT_ONCE_MAX: usize = 32;
 
 impl ClusterState {
     /// The next leaderships that this broker should give away, 512 at most. None if it is stopping, because a stop has
-    /// its own pace.
-    pub fn strayed_leaderships(&self, leader: &BrokerId) -> Vec<MoveLeader> {
+    /// its own pace. The `unsteady` brokers were fenced again and again, and get no leaderships back yet.
+    pub fn strayed_leaderships(&self, leader: &BrokerId, unsteady: &BTreeSet<BrokerId>) -> Vec<MoveLeader> {
         let is_stopping = self.brokers.get(leader).is_some_and(|broker| broker.is_stopping);
-        self.leaderships_to_move(leader, if is_stopping { 0 } else { MOVES_AT_ONCE_MAX })
+        let count_max = if is_stopping { 0 } else { MOVES_AT_ONCE_MAX };
+        Successors::new(self, unsteady).moves_from(leader, count_max)
     }
 
     /// The leaderships of this broker for which there is a better leader, `count_max` at most.
     pub fn leaderships_to_move(&self, leader: &BrokerId, count_max: usize) -> Vec<MoveLeader> {
-        let led = self.partitions_on(leader).filter(|(_, _, partition)| partition.leader.as_ref() == Some(leader));
-        let mut given = BTreeMap::new();
+        Successors::new(self, &BTreeSet::new()).moves_from(leader, count_max)
+    }
+}
+
+/// Chooses better leaders. No choice is undone by another while the metadata stays the same, so no leadership goes
+/// round in circles.
+struct Successors<'a> {
+    state: &'a ClusterState,
+    broken_links: Vec<BrokenLink>,
+    unsteady: &'a BTreeSet<BrokerId>,
+    /// The leaderships that each broker is about to get.
+    given: BTreeMap<&'a BrokerId, u32>,
+}
+
+impl<'a> Successors<'a> {
+    fn new(state: &'a ClusterState, unsteady: &'a BTreeSet<BrokerId>) -> Self {
+        Self { state, broken_links: state.brokers.broken_links(), unsteady, given: BTreeMap::new() }
+    }
+
+    fn moves_from(mut self, leader: &'a BrokerId, count_max: usize) -> Vec<MoveLeader> {
+        let state = self.state;
+        let led = state.partitions_on(leader).filter(|(_, _, partition)| partition.leader.as_ref() == Some(leader));
         let moves = led.filter_map(|(stream, id, partition)| {
-            let to = better_leader(partition, &self.brokers, &given)?;
-            *given.entry(to).or_default() += 1;
+            let to = self.better_leader(stream, partition, leader)?;
+            *self.given.entry(to).or_default() += 1;
             let name = PartitionName { stream: stream.name.clone(), stream_id: stream.id, partition: id };
-            Some(MoveLeader { partition: name, epoch: partition.epoch, to: to.clone(), leaves: false })
+            // Commits would wait for a former leader that its successor cannot reach.
+            let leaves = !state.brokers.are_linked(leader, to);
+            Some(MoveLeader { partition: name, epoch: partition.epoch, to: to.clone(), leaves })
         });
         moves.take(count_max).collect()
+    }
+
+    /// The first of these that applies:
+    ///
+    /// 1. For a leader that broken links keep from committing, an in-sync or eligible replica that could.
+    /// 2. The preferred leader, unless it has more broken links than the leader.
+    /// 3. For a leader that is spared, any other in-sync replica. A stopping leader takes one in maintenance as its
+    ///    last choice.
+    /// 4. An in-sync replica with fewer broken links, because servers forward their clients' requests to the leader.
+    fn better_leader(&self, stream: &Stream, partition: &'a Partition, leader: &BrokerId) -> Option<&'a BrokerId> {
+        let brokers = &self.state.brokers;
+        let is_blocked = |id| !self.broken_links.is_empty() && self.state.would_be_blocked(stream, partition, id);
+        let others =
+            || partition.replicas.iter().filter(|id| *id != leader && brokers.is_serving(id) && !is_blocked(id));
+        if is_blocked(leader) {
+            return self.best_of(others().filter(|id| partition.isr.contains(id) || partition.eligible.contains(id)));
+        }
+
+        let in_sync = || others().filter(|id| partition.isr.contains(id));
+        let is_welcome = |id: &BrokerId| !brokers.is_spared(id) && !self.unsteady.contains(id);
+        let own_broken_count = self.broken_count_at(leader);
+        if let Some(preferred) = in_sync().find(|id| partition.replicas.first() == Some(*id))
+            && is_welcome(preferred)
+            && self.broken_count_at(preferred) <= own_broken_count
+        {
+            return Some(preferred);
+        }
+
+        let is_stopping = |id| brokers.get(id).is_some_and(|broker| broker.is_stopping);
+        let is_willing = |id| {
+            !brokers.is_spared(id)
+                || is_stopping(leader) && !is_stopping(id)
+                || must_lead_without_kafka(partition, brokers, id)
+        };
+        let is_slow = |id| brokers.get(id).is_some_and(|broker| broker.disk.speed == DiskSpeed::Slow);
+        // A move cannot end while a leaving replica leads.
+        let ends_move = |id| {
+            partition.leaving.contains(leader)
+                && !partition.leaving.contains(id)
+                && partition.staying().all(|it| partition.isr.contains(it) || is_slow(it))
+        };
+        let is_needed = |id| (brokers.is_spared(leader) || ends_move(id)) && is_willing(id);
+        let is_better_linked =
+            |id| self.broken_count_at(id) < own_broken_count && is_welcome(id) && !partition.leaving.contains(id);
+        self.best_of(in_sync().filter(|id| is_needed(id) || is_better_linked(id)))
+    }
+
+    fn best_of(&self, candidates: impl Iterator<Item = &'a BrokerId>) -> Option<&'a BrokerId> {
+        let brokers = &self.state.brokers;
+        let led_count = |id| brokers.led_by(id) + self.given.get(id).copied().unwrap_or(0);
+        candidates.min_by_key(|id| (brokers.is_spared(id), self.broken_count_at(id), led_count(id)))
+    }
+
+    fn broken_count_at(&self, id: &BrokerId) -> usize {
+        self.broken_links.iter().filter(|link| link.ends_at(id)).count()
     }
 }
 
@@ -49,35 +127,6 @@ pub(crate) fn leaderless<'a>(streams: &'a Streams, brokers: &'a Brokers) -> impl
         })
     };
     streams.iter().flat_map(named).take(ELECTIONS_AT_ONCE_MAX)
-}
-
-/// The preferred leader, if another replica leads and the preferred one can. For a leader that is spared, any other
-/// replica that can. A stopping leader takes one in maintenance as its last choice. `given` counts the leaderships that
-/// each broker is about to get.
-fn better_leader<'a>(
-    partition: &'a Partition,
-    brokers: &Brokers,
-    given: &BTreeMap<&BrokerId, u32>,
-) -> Option<&'a BrokerId> {
-    let leader = partition.leader.as_ref()?;
-    let is_stopping = |id| brokers.get(id).is_some_and(|broker| broker.is_stopping);
-    let can = |id: &&'a BrokerId| {
-        let is_willing = !brokers.is_spared(id)
-            || is_stopping(leader) && !is_stopping(id)
-            || must_lead_without_kafka(partition, brokers, id);
-        *id != leader && partition.isr.contains(id) && brokers.is_serving(id) && is_willing
-    };
-    partition.replicas.first().filter(|id| can(id) && !brokers.is_spared(id)).or_else(|| {
-        let is_slow = |id| brokers.get(id).is_some_and(|broker| broker.disk.speed == DiskSpeed::Slow);
-        // A move cannot end while a leaving replica leads.
-        let ends_move = |id| {
-            partition.leaving.contains(leader)
-                && !partition.leaving.contains(id)
-                && partition.staying().all(|it| partition.isr.contains(it) || is_slow(it))
-        };
-        let others = partition.replicas.iter().filter(|id| brokers.is_spared(leader) || ends_move(id)).filter(can);
-        others.min_by_key(|id| (brokers.is_spared(id), brokers.led_by(id) + given.get(id).copied().unwrap_or(0)))
-    })
 }
 
 /// Whether a move can end only if a broker without a Kafka listener leads, and `id` can end it now. Unlike the other
@@ -99,7 +148,7 @@ mod tests {
 
     /// The leaderships that broker 2 should give back.
     fn moves(cluster: &Cluster) -> Vec<Command> {
-        let moves = cluster.state.strayed_leaderships(&BrokerId::new("2").unwrap());
+        let moves = cluster.state.strayed_leaderships(&BrokerId::new("2").unwrap(), &[].into());
         moves.into_iter().map(Command::MoveLeader).collect()
     }
 
@@ -119,6 +168,72 @@ mod tests {
         assert_eq!(moves(&cluster), []);
     }
 
+    /// Moves leaderships until none has a better leader. Returns how many have moved.
+    fn settle(cluster: &mut Cluster) -> usize {
+        let mut count = 0;
+        loop {
+            let leader = cluster.partition("s", 0).leader.clone().unwrap();
+            let Some(one) = cluster.state.leaderships_to_move(&leader, 1).pop() else { return count };
+            cluster.done(Command::MoveLeader(one));
+            count += 1;
+            assert!(count < 5, "it goes round in circles");
+        }
+    }
+
+    #[test]
+    fn a_leader_that_reaches_no_follower_gives_way_to_an_eligible_one_until_its_links_work() {
+        let mut cluster = Cluster::with_links(3);
+        cluster.create("s", 1, 3);
+        cluster.done(Command::ChangeInSync(cluster.in_sync("s", 0, &["1", "3"])));
+        cluster.done(Command::ChangeInSync(cluster.in_sync("s", 0, &["1"])));
+        cluster.report_unreachable("1", &["2", "3"]);
+        assert_eq!(settle(&mut cluster), 1);
+        cluster.check("s", "3: 1 2 3 / 3 + 1");
+        cluster.done(Command::ChangeInSync(cluster.in_sync("s", 0, &["1", "2", "3"])));
+        assert_eq!(settle(&mut cluster), 0);
+        cluster.report_unreachable("1", &[]);
+        assert_eq!(settle(&mut cluster), 1);
+        cluster.check("s", "1: 1 2 3 / 1 2 3");
+    }
+
+    #[test]
+    fn the_ends_of_a_broken_link_leave_the_leadership_to_a_server_that_both_reach() {
+        let mut cluster = Cluster::with_links(3);
+        cluster.create("s", 1, 3);
+        cluster.report_unreachable("2", &["1"]);
+        assert_eq!(settle(&mut cluster), 1);
+        cluster.check("s", "3: 1 2 3 / 1 2 3");
+    }
+
+    #[test]
+    fn no_set_of_broken_links_and_spared_servers_makes_a_leadership_go_round_in_circles() {
+        const PAIRS: [(&str, &str); 6] = [("1", "2"), ("1", "3"), ("1", "4"), ("2", "3"), ("2", "4"), ("3", "4")];
+        for broken in 0..1 << PAIRS.len() {
+            for spared in ["1", "2", "4"] {
+                let mut cluster = Cluster::with_links(4);
+                cluster.create("s", 1, 3);
+                cluster.state.brokers.get_mut(&BrokerId::new(spared).unwrap()).unwrap().is_in_maintenance = true;
+                for id in ["1", "2", "3"] {
+                    let own = PAIRS.iter().zip(0..).filter(|((one, _), bit)| *one == id && broken >> bit & 1 == 1);
+                    cluster.report_unreachable(id, &Vec::from_iter(own.map(|((_, other), _)| *other)));
+                }
+                settle(&mut cluster);
+            }
+        }
+    }
+
+    #[test]
+    fn an_unsteady_server_gets_no_leadership_back() {
+        let mut cluster = Cluster::of(2);
+        cluster.create("s", 1, 2);
+        cluster.fence("1");
+        cluster.unfence("1");
+        cluster.done(Command::ChangeInSync(cluster.in_sync("s", 0, &["1", "2"])));
+        let [one, two] = ["1", "2"].map(|id| BrokerId::new(id).unwrap());
+        assert_eq!(cluster.state.strayed_leaderships(&two, &[one].into()), []);
+        assert_eq!(moves(&cluster).len(), 1);
+    }
+
     #[test]
     fn the_preferred_leader_can_be_another_replica() {
         let mut cluster = Cluster::of(3);
@@ -132,7 +247,9 @@ mod tests {
         assert_eq!(prefer(&mut cluster, &first), Ok(Vec::new()), "it is so already");
         prefer(&mut cluster, &other).unwrap();
         cluster.check("s", &format!("{first}: {other} {first} / {other} {first}"));
-        let [back] = &cluster.state.strayed_leaderships(&first)[..] else { panic!("one is to be given to {other}") };
+        let [back] = &cluster.state.strayed_leaderships(&first, &[].into())[..] else {
+            panic!("one is to be given to {other}")
+        };
         cluster.done(Command::MoveLeader(back.clone()));
         cluster.check("s", &format!("{other}: {other} {first} / {other} {first}"));
         let stranger = BrokerId::new("9").unwrap();

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use liftbridge_auth::AccessState;
+use liftbridge_auth::{AccessChange, AccessState};
 use liftbridge_types::{BrokerId, PartitionId};
 
 use crate::apply::{activity_of_consumer, can_start_moves};
@@ -30,7 +30,7 @@ use crate::state::{
 /// Level 14 adds schemas. Level 15 adds links to other clusters.
 /// Level 16 records lost messages and unclean elections, marks internal streams, and gives queues their owners.
 /// The constant of each later level says what it adds.
-pub const FEATURE_LEVEL: u32 = crate::command::HOUSEKEEPING_LEVEL;
+pub const FEATURE_LEVEL: u32 = crate::command::NETWORK_LEVEL;
 
 /// The feature level from which servers keep MQTT's sessions, and rules can have `{user}` in a subject.
 pub const MQTT_LEVEL: u32 = 22;
@@ -267,6 +267,7 @@ impl ClusterState {
             Command::ReportLoss(command) => self.report_loss(index, command),
             Command::DeclareSettings(command) => self.declare_settings(index, command),
             Command::UpdateTombstones(updates) => Ok(self.update_tombstones(index, updates)),
+            Command::ReportUnreachable(command) => self.report_unreachable(command).map(|()| Vec::new()),
             Command::MarkInternal(command) => self.mark_internal(&command),
             Command::ElectUnclean(command) => self.elect_unclean(index, &command),
             Command::RemoveBroker(command) => self.remove_broker(index, command),
@@ -299,11 +300,18 @@ impl ClusterState {
                 self.queues.remove(id);
                 Ok(Vec::new())
             }
-            Command::ChangeAccess(change) => {
-                Arc::make_mut(&mut self.access).apply(index.get(), *change).map_err(Rejection::Access)?;
-                Ok(Vec::new())
-            }
+            Command::ChangeAccess(change) => self.change_access(index, *change).map(|()| Vec::new()),
         }
+    }
+
+    fn change_access(&mut self, index: LogIndex, change: AccessChange) -> Result<(), Rejection> {
+        let access = Arc::make_mut(&mut self.access);
+        access.apply(index.get(), change).map_err(Rejection::Access)?;
+        // An older server keeps none, and all servers must reach the same state.
+        if self.feature_level < crate::NETWORK_LEVEL {
+            access.former_passwords = Arc::default();
+        }
+        Ok(())
     }
 }
 

@@ -11,6 +11,7 @@ mod housekeeping;
 mod kafka;
 pub(crate) mod links;
 mod membership;
+mod network;
 mod overrides;
 mod producers;
 mod queues;

@@ -9,6 +9,7 @@ mod groups;
 mod housekeeping;
 mod kafka;
 mod links;
+mod network;
 mod operations;
 mod producers;
 mod repairs;
@@ -36,6 +37,7 @@ pub use groups::{GROUP_SIZE_MAX, JoinGroup, LeaveGroup, ReportCoordinator};
 pub use housekeeping::{DeclareSettings, HOUSEKEEPING_LEVEL, TombstonesUpdate};
 pub use kafka::{AddPartitions, AdvertiseKafka, KAFKA_LEVEL};
 pub use links::{ChangeLinked, FAILOVER_LEVEL, LINKS_LEVEL, LinkCommand};
+pub use network::{NETWORK_LEVEL, ReportUnreachable};
 pub use operations::{FinalizeUpgrade, OPERATIONS_LEVEL, SetMaintenance};
 pub use producers::{ChosenNames, OpenProducer, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL, ReleaseProducerNames};
 pub use repairs::{MarkInternal, REPAIRS_LEVEL, ReportLoss};
@@ -173,6 +175,8 @@ pub enum Command {
     DeclareSettings(DeclareSettings),
     /// Change which tombstones may be removed. An update that is no longer possible is left out.
     UpdateTombstones(Vec<TombstonesUpdate>),
+    /// A broker names the brokers that it cannot reach.
+    ReportUnreachable(ReportUnreachable),
 }
 
 impl Command {
@@ -189,6 +193,7 @@ impl Command {
             Self::DeclareSettings(_)
             | Self::UpdateTombstones(_)
             | Self::DeleteStream(DeleteStream { id: Some(_), .. }) => HOUSEKEEPING_LEVEL,
+            Self::ReportUnreachable(_) => NETWORK_LEVEL,
             Self::ReportLoss(_) | Self::MarkInternal(_) => REPAIRS_LEVEL,
             Self::PutQueue(queue) if queue.assigned_owner.is_some() => QUEUE_OWNERS_LEVEL,
             Self::Link(command) => command.feature_level(),
@@ -226,7 +231,10 @@ impl Command {
             | Self::DrainBroker(_)
             | Self::RebalanceReplicas => 2,
             Self::ChangeAccess(change) if operations::names_their_actions(change) => OPERATIONS_LEVEL,
-            Self::ChangeAccess(_) => ACCESS_LEVEL,
+            Self::ChangeAccess(change) => match **change {
+                AccessChange::RotatePassword { .. } | AccessChange::EndOverlap { .. } => crate::NETWORK_LEVEL,
+                _ => ACCESS_LEVEL,
+            },
         }
     }
 }

@@ -12,6 +12,7 @@ use crate::apply::MembershipChange;
 use crate::balance::leaderless;
 use crate::cluster_state::{CLUSTER_LEVEL, ClusterState, FEATURE_LEVEL};
 use crate::command::{BALANCING_LEVEL, Command, ElectUnclean};
+use crate::controller_reach::ControllerReach;
 use crate::disk_reports::{DiskReports, is_from_hung_disk};
 use crate::log_index::LogIndex;
 use crate::node_id::RaftId;
@@ -42,6 +43,8 @@ pub(crate) enum Duty {
     Change(MembershipChange),
     /// Make another voter the controller.
     Resign,
+    /// Make this voter the controller.
+    ResignTo(RaftId),
 }
 
 /// The state of the controller's duties.
@@ -51,6 +54,7 @@ pub(crate) struct Controller {
     sessions: Sessions,
     disks: DiskReports,
     votes: VoteChanges,
+    reach: ControllerReach,
     /// When partitions without a leader were last looked for, and the last applied entry at that time.
     balanced: Option<(Duration, LogIndex)>,
 }
@@ -62,6 +66,7 @@ impl Controller {
             sessions: Sessions::new(options.session_timeout),
             disks: DiskReports::default(),
             votes: VoteChanges::default(),
+            reach: ControllerReach::default(),
             options,
             balanced: None,
         }
@@ -73,6 +78,7 @@ impl Controller {
         self.disks = DiskReports::default();
         self.balanced = None;
         self.votes = VoteChanges::default();
+        self.reach = ControllerReach::default();
     }
 
     /// Records a heartbeat and returns the answer.
@@ -112,11 +118,12 @@ impl Controller {
             return duties;
         }
         duties.extend(self.sessions.due(now, applied, &state.brokers).into_iter().map(Duty::Propose));
-        duties.extend(self.next_membership_change(now, state, own, has_caught_up));
+        duties.extend(self.next_membership_change(now, state, own, &has_caught_up));
         if state.feature_level >= BALANCING_LEVEL {
             duties.extend(self.disks.due(now, &state.brokers).into_iter().map(Duty::Propose));
         }
         duties.extend(self.elections(now, applied, state).into_iter().map(Duty::Propose));
+        duties.extend(self.reach.successor(now, state, own, has_caught_up).map(Duty::ResignTo));
         duties
     }
 

@@ -44,6 +44,7 @@ mod cluster_state;
 mod codec;
 mod command;
 mod controller;
+mod controller_reach;
 mod digest;
 mod disk_reports;
 mod encryption_at_rest;
@@ -90,12 +91,12 @@ pub use command::{
     CONSUMER_GROUPS_LEVEL, ChangeInSync, ChangeLinked, ChosenNames, Command, CommitArchive, CreateStream, DELAYS_LEVEL,
     DeclareSettings, DeleteStream, DrainBroker, ElectUnclean, FAILOVER_LEVEL, FinalizeUpgrade, GROUP_SIZE_MAX, GiveWay,
     HOUSEKEEPING_LEVEL, JoinGroup, KAFKA_LEVEL, LINKS_LEVEL, LOST_PARTITIONS_MAX, LeaveGroup, LinkCommand,
-    MarkInternal, Member, MoveLeader, MoveSelection, OPERATIONS_LEVEL, OWNERS_LEVEL, OpenProducer,
+    MarkInternal, Member, MoveLeader, MoveSelection, NETWORK_LEVEL, OPERATIONS_LEVEL, OWNERS_LEVEL, OpenProducer,
     PARTITIONS_PER_STREAM_MAX, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL, PartitionChange, PartitionName, PauseStream,
     PreferLeader, QUEUE_OWNERS_LEVEL, QUEUES_LEVEL, QUEUES_MAX, REPAIRS_LEVEL, RegisterBroker, ReleaseProducerNames,
-    RemoveBroker, ReplicaCount, ReportCoordinator, ReportLoss, ResumeStream, SCHEMAS_LEVEL, SUBJECT_SETTINGS_LEVEL,
-    SetBalancing, SetDisk, SetMaintenance, SetReadonly, SetReplicaCount, TRANSACTIONS_LEVEL, TombstonesUpdate,
-    TrimPartition,
+    RemoveBroker, ReplicaCount, ReportCoordinator, ReportLoss, ReportUnreachable, ResumeStream, SCHEMAS_LEVEL,
+    SUBJECT_SETTINGS_LEVEL, SetBalancing, SetDisk, SetMaintenance, SetReadonly, SetReplicaCount, TRANSACTIONS_LEVEL,
+    TombstonesUpdate, TrimPartition,
 };
 pub use encryption_at_rest::{EncryptionAtRest, RewrapMetadataError, metadata_keys_in_use};
 pub use framed_file::FramedReadError;
@@ -117,9 +118,10 @@ pub use rejection::Rejection;
 pub use sessions::{Heartbeat, HeartbeatAnswer, SESSION_TIMEOUT_MAX};
 pub use state::{
     Activity, ActivityBacklog, ActivityEvent, AgreedSettings, AgreedStreams, ArchiveLocation, ArchiveState, Balancing,
-    Broker, BrokerChange, Brokers, ChangeTimes, CoordinatorReports, Disk, DiskSpace, DiskSpeed, Group, GroupMember,
-    Groups, IN_SYNC_MIN_SETTING, KAFKA_LISTENER_SETTING, LinkEntry, Linked, LinkedPartition, Links, Load, Loss,
-    MOVES_MAX, Move, MoveOrigin, MoveReason, MoveStage, Moves, NamedProducer, Node, Nodes, Partition, PartitionArchive,
-    Producers, Queue, QueueOwner, QueuedStream, Queues, RankedSettings, ReassignedPartition, RoundAnswer, Stream,
-    Streams, TimedEnd, Tombstones, UNCLEAN_ELECTIONS_SETTING, Uploader, in_sync_min_of_rank, rank_of_in_sync_min,
+    BrokenLink, Broker, BrokerChange, Brokers, ChangeTimes, CoordinatorReports, Disk, DiskSpace, DiskSpeed, Group,
+    GroupMember, Groups, IN_SYNC_MIN_SETTING, KAFKA_LISTENER_SETTING, LinkEntry, Linked, LinkedPartition, Links, Load,
+    Loss, MOVES_MAX, Move, MoveOrigin, MoveReason, MoveStage, Moves, NamedProducer, Node, Nodes, Partition,
+    PartitionArchive, Producers, Queue, QueueOwner, QueuedStream, Queues, RankedSettings, ReassignedPartition,
+    RoundAnswer, Stream, Streams, TimedEnd, Tombstones, UNCLEAN_ELECTIONS_SETTING, Uploader, in_sync_min_of_rank,
+    rank_of_in_sync_min,
 };

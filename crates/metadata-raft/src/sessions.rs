@@ -200,6 +200,7 @@ mod tests {
                 drained: false,
                 kafka_addresses: Vec::new(),
                 settings: None,
+                unreachable: BTreeSet::new(),
                 is_in_maintenance: false,
                 is_stopping: false,
                 disk: Default::default(),

@@ -19,6 +19,7 @@ pub(crate) fn broker(id: &str, rack: Option<&str>, hosted: u32, led: u32) -> (Br
         drained: false,
         kafka_addresses: Vec::new(),
         settings: None,
+        unreachable: [].into(),
         is_in_maintenance: false,
         is_stopping: false,
         disk: Disk::default(),

@@ -12,6 +12,8 @@ pub enum Impairment {
     SlowDisk,
     /// Its syncs do not return.
     HungDisk,
+    /// The network link between this server and it is broken, or comes and goes.
+    Unreachable,
     /// It is fenced, so the controller would refuse it.
     Fenced,
 }

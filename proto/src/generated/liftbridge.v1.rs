@@ -385,8 +385,8 @@ pub struct ClusterStatusResponse {
     pub members: ::prost::alloc::vec::Vec<ClusterMember>,
     #[prost(message, optional, tag = "7")]
     pub counts: ::core::option::Option<PartitionCounts>,
-    /// Partitions in trouble: those without leader first, then those at their minimum of in-sync replicas, then the
-    /// others; by stream and number.
+    /// Partitions in trouble: those without leader first, then those below and those at their minimum of in-sync
+    /// replicas, then the others; by stream and number.
     #[prost(message, repeated, tag = "8")]
     pub troubled: ::prost::alloc::vec::Vec<TroubledPartition>,
     /// Storage problems of the answering server. Each server knows only its own, so ask every member. Missing: the
@@ -396,6 +396,25 @@ pub struct ClusterStatusResponse {
     /// Readable warnings about things that will fail soon, each with a remedy.
     #[prost(string, repeated, tag = "10")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Missing: the server's version does not report them.
+    #[prost(message, optional, tag = "11")]
+    pub findings: ::core::option::Option<HealthFindings>,
+}
+/// What a server has found out about the health of its cluster. Each outage keeps some client from working.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HealthFindings {
+    /// Outages of partitions that have a leader, one line for each kind. All servers of a majority report the same.
+    #[prost(string, repeated, tag = "1")]
+    pub cluster_outages: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// One line for each pair of live servers that do not reach each other.
+    #[prost(string, repeated, tag = "2")]
+    pub broken_links: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Outages that only the answering server knows. `storage` has their causes.
+    #[prost(string, repeated, tag = "3")]
+    pub server_outages: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The ids of the members to which the answering server has no connection.
+    #[prost(string, repeated, tag = "4")]
+    pub unreachable: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StorageTroubles {
@@ -2338,7 +2357,7 @@ pub mod admin_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SaslMessage {
     /// In the client's first message: PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512.
     #[prost(string, tag = "1")]
@@ -2351,6 +2370,9 @@ pub struct SaslMessage {
     /// The end of the token, in seconds since 1970.
     #[prost(int64, tag = "4")]
     pub expires_at: i64,
+    /// In the server's last message of `ChangePassword`: the salts for the new verifiers.
+    #[prost(message, repeated, tag = "5")]
+    pub salts: ::prost::alloc::vec::Vec<Salt>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WhoAmIRequest {}
@@ -2632,6 +2654,44 @@ pub mod put_user_request {
         HasVersion(u64),
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSaltsRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSaltsResponse {
+    /// A mechanism that is missing takes a random salt.
+    #[prost(message, repeated, tag = "1")]
+    pub salts: ::prost::alloc::vec::Vec<Salt>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Salt {
+    /// SCRAM-SHA-256 or SCRAM-SHA-512.
+    #[prost(string, tag = "1")]
+    pub mechanism: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub iterations: u32,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub salt: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RotatePasswordRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// As in `PutUserRequest`, with the salts of `ListSalts`. ABORTED with other salts. During an overlap, the same
+    /// verifiers move its end, and others get ALREADY_EXISTS.
+    #[prost(string, tag = "2")]
+    pub verifiers: ::prost::alloc::string::String,
+    /// How long the old password stays valid: from 1 second to 7 days.
+    #[prost(uint64, tag = "3")]
+    pub overlap_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndOverlapRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListUsersRequest {
     /// Only for superusers. The audit log records it.
@@ -2650,6 +2710,20 @@ pub struct User {
     /// The index in the metadata log at which its password was set.
     #[prost(uint64, tag = "2")]
     pub version: u64,
+    #[prost(string, tag = "3")]
+    pub verifiers: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "4")]
+    pub overlap: ::core::option::Option<Overlap>,
+}
+/// An old password that is still valid.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Overlap {
+    /// Nanoseconds since 1970, by the cluster's clock.
+    #[prost(int64, tag = "1")]
+    pub ends_at: i64,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// Only in a snapshot.
     #[prost(string, tag = "3")]
     pub verifiers: ::prost::alloc::string::String,
 }
@@ -2727,7 +2801,7 @@ pub struct AppliedLimit {
 pub struct AccessCommand {
     #[prost(
         oneof = "access_command::Change",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"
     )]
     pub change: ::core::option::Option<access_command::Change>,
 }
@@ -2757,7 +2831,29 @@ pub mod access_command {
         PutTokenKey(super::PutTokenKeyCommand),
         #[prost(message, tag = "11")]
         Found(super::FoundAccessCommand),
+        /// These two need feature level 24.
+        #[prost(message, tag = "12")]
+        RotatePassword(super::RotatePasswordCommand),
+        #[prost(message, tag = "13")]
+        EndOverlap(super::EndOverlapCommand),
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RotatePasswordCommand {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub verifiers: ::prost::alloc::string::String,
+    #[prost(int64, tag = "3")]
+    pub ends_at: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndOverlapCommand {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Only if the overlap is over at this time.
+    #[prost(int64, optional, tag = "2")]
+    pub if_over_at: ::core::option::Option<i64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutTokenKeyCommand {
@@ -2795,7 +2891,7 @@ pub struct AccessRejected {
     #[prost(string, tag = "2")]
     pub text: ::prost::alloc::string::String,
 }
-/// The agreed state in a snapshot. All lists but the keys are sorted.
+/// The agreed state in a snapshot. All lists but the keys and the former passwords are sorted.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AccessSnapshot {
     #[prost(uint64, tag = "1")]
@@ -2816,6 +2912,16 @@ pub struct AccessSnapshot {
     pub token_keys: ::prost::alloc::vec::Vec<TokenKey>,
     #[prost(bytes = "bytes", optional, tag = "9")]
     pub decoy_key: ::core::option::Option<::prost::bytes::Bytes>,
+    /// From feature level 24. The oldest first.
+    #[prost(message, repeated, tag = "10")]
+    pub former_passwords: ::prost::alloc::vec::Vec<FormerPassword>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FormerPassword {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub verifiers: ::prost::alloc::string::String,
 }
 /// Generated client implementations.
 pub mod auth_client {
@@ -3606,7 +3712,7 @@ pub mod access_client {
                 .insert(GrpcMethod::new("liftbridge.v1.Access", "ListRoles"));
             crate::untyped::call(&mut self.inner, req, path, codec).await
         }
-        /// These two need `ManageUsers`. Only a superuser changes a superuser.
+        /// These five need `ManageUsers`. Only a superuser changes a superuser.
         pub async fn put_user(
             &mut self,
             request: impl tonic::IntoRequest<super::PutUserRequest>,
@@ -3647,6 +3753,75 @@ pub mod access_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Access", "RemoveUser"));
+            crate::untyped::call(&mut self.inner, req, path, codec).await
+        }
+        /// The salts for a user's next verifiers. With other salts, the servers take its old SCRAM password for a guess.
+        pub async fn list_salts(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListSaltsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSaltsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::untyped::UntypedCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Access/ListSalts",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Access", "ListSalts"));
+            crate::untyped::call(&mut self.inner, req, path, codec).await
+        }
+        /// Sets a password, and keeps the old one valid for a while. Needs feature level 24.
+        pub async fn rotate_password(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RotatePasswordRequest>,
+        ) -> std::result::Result<tonic::Response<super::PolicyChanged>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::untyped::UntypedCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Access/RotatePassword",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Access", "RotatePassword"));
+            crate::untyped::call(&mut self.inner, req, path, codec).await
+        }
+        /// Ends the old password of a rotation now.
+        pub async fn end_overlap(
+            &mut self,
+            request: impl tonic::IntoRequest<super::EndOverlapRequest>,
+        ) -> std::result::Result<tonic::Response<super::PolicyChanged>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::untyped::UntypedCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Access/EndOverlap",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Access", "EndOverlap"));
             crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Needs `ViewAccess`.
@@ -3845,7 +4020,7 @@ pub mod access_server {
             tonic::Response<super::ListRolesResponse>,
             tonic::Status,
         >;
-        /// These two need `ManageUsers`. Only a superuser changes a superuser.
+        /// These five need `ManageUsers`. Only a superuser changes a superuser.
         async fn put_user(
             &self,
             request: tonic::Request<super::PutUserRequest>,
@@ -3853,6 +4028,24 @@ pub mod access_server {
         async fn remove_user(
             &self,
             request: tonic::Request<super::RemoveNamedRequest>,
+        ) -> std::result::Result<tonic::Response<super::PolicyChanged>, tonic::Status>;
+        /// The salts for a user's next verifiers. With other salts, the servers take its old SCRAM password for a guess.
+        async fn list_salts(
+            &self,
+            request: tonic::Request<super::ListSaltsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSaltsResponse>,
+            tonic::Status,
+        >;
+        /// Sets a password, and keeps the old one valid for a while. Needs feature level 24.
+        async fn rotate_password(
+            &self,
+            request: tonic::Request<super::RotatePasswordRequest>,
+        ) -> std::result::Result<tonic::Response<super::PolicyChanged>, tonic::Status>;
+        /// Ends the old password of a rotation now.
+        async fn end_overlap(
+            &self,
+            request: tonic::Request<super::EndOverlapRequest>,
         ) -> std::result::Result<tonic::Response<super::PolicyChanged>, tonic::Status>;
         /// Needs `ViewAccess`.
         async fn list_users(
@@ -4489,6 +4682,137 @@ pub mod access_server {
                     };
                     Box::pin(fut)
                 }
+                "/liftbridge.v1.Access/ListSalts" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSaltsSvc<T: Access>(pub Arc<T>);
+                    impl<T: Access> tonic::server::UnaryService<super::ListSaltsRequest>
+                    for ListSaltsSvc<T> {
+                        type Response = super::ListSaltsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListSaltsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Access>::list_salts(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSaltsSvc(inner);
+                        let codec = crate::untyped::UntypedCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Access/RotatePassword" => {
+                    #[allow(non_camel_case_types)]
+                    struct RotatePasswordSvc<T: Access>(pub Arc<T>);
+                    impl<
+                        T: Access,
+                    > tonic::server::UnaryService<super::RotatePasswordRequest>
+                    for RotatePasswordSvc<T> {
+                        type Response = super::PolicyChanged;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RotatePasswordRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Access>::rotate_password(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RotatePasswordSvc(inner);
+                        let codec = crate::untyped::UntypedCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Access/EndOverlap" => {
+                    #[allow(non_camel_case_types)]
+                    struct EndOverlapSvc<T: Access>(pub Arc<T>);
+                    impl<T: Access> tonic::server::UnaryService<super::EndOverlapRequest>
+                    for EndOverlapSvc<T> {
+                        type Response = super::PolicyChanged;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::EndOverlapRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Access>::end_overlap(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = EndOverlapSvc(inner);
+                        let codec = crate::untyped::UntypedCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/liftbridge.v1.Access/ListUsers" => {
                     #[allow(non_camel_case_types)]
                     struct ListUsersSvc<T: Access>(pub Arc<T>);
@@ -4755,7 +5079,7 @@ pub struct MetadataCommand {
     pub version: u32,
     #[prost(
         oneof = "metadata_command::Command",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57"
     )]
     pub command: ::core::option::Option<metadata_command::Command>,
 }
@@ -4888,6 +5212,9 @@ pub mod metadata_command {
         DeclareSettings(super::DeclareSettingsCommand),
         #[prost(message, tag = "56")]
         UpdateTombstones(super::UpdateTombstonesCommand),
+        /// From feature level 24 on.
+        #[prost(message, tag = "57")]
+        ReportUnreachable(super::ReportUnreachableCommand),
     }
 }
 /// Raises the feature level although some servers hold it.
@@ -5118,6 +5445,14 @@ pub struct MarkInternalCommand {
     pub stream: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
     pub stream_id: u64,
+}
+/// A broker names all brokers to which its network link is broken.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportUnreachableCommand {
+    #[prost(message, optional, tag = "1")]
+    pub broker: ::core::option::Option<BrokerLife>,
+    #[prost(message, repeated, tag = "2")]
+    pub unreachable: ::prost::alloc::vec::Vec<BrokerLife>,
 }
 /// A broker tells how it is configured.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5715,6 +6050,9 @@ pub struct BrokerState {
     pub disk: ::core::option::Option<BrokerDiskState>,
     #[prost(message, optional, tag = "16")]
     pub settings: ::core::option::Option<RankedSettings>,
+    /// Needs feature level 24. The ids of the brokers that it has reported as unreachable, ascending.
+    #[prost(string, repeated, tag = "17")]
+    pub unreachable: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StreamState {
@@ -6948,6 +7286,20 @@ pub struct ServerReport {
     /// Only for the topic `moves`.
     #[prost(message, optional, tag = "19")]
     pub move_traffic: ::core::option::Option<ReportedMoveTraffic>,
+    /// How its troubles keep clients from working.
+    #[prost(string, repeated, tag = "20")]
+    pub outages: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Only for the topic `moves`.
+    #[prost(message, repeated, tag = "21")]
+    pub offline: ::prost::alloc::vec::Vec<ReportedOffline>,
+}
+/// A replica that can store nothing.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportedOffline {
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<AskedPartition>,
+    #[prost(string, tag = "2")]
+    pub reason: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportedSize {
@@ -7088,6 +7440,9 @@ pub struct ReportedLag {
     /// The oldest message cannot be read now, so `behind_seconds` is only a lower bound.
     #[prost(bool, tag = "11")]
     pub is_age_unknown: bool,
+    /// The position lies beyond the end of the partition, so the lag is unknown.
+    #[prost(bool, tag = "12")]
+    pub is_beyond_end: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CommittedRequest {
@@ -9262,6 +9617,9 @@ pub struct DescribedQueue {
     /// Why the queue does not go on, or why the numbers may be old.
     #[prost(string, repeated, tag = "4")]
     pub troubles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The leader of a partition has not answered, so there may be more members.
+    #[prost(bool, tag = "5")]
+    pub lacks_members: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueuePartition {

@@ -21,6 +21,23 @@ impl ClusterMember {
         (!missing.is_empty() && present_count <= voters.len() / 2).then_some(NoMajority { missing })
     }
 
+    /// Fails with the reason while this server has lost its cluster.
+    pub(crate) fn check_contact(&self) -> Result<(), String> {
+        if !self.contact.is_lost() {
+            return Ok(());
+        }
+        let linked = self.contact.linked();
+        let state = self.metadata.state();
+        let brokers = state.brokers();
+        let is_missed = |id: &&BrokerId| **id != self.id && !(linked.contains(*id) && brokers.are_linked(&self.id, id));
+        let missed = Vec::from_iter(brokers.iter().map(|(id, _)| id).filter(is_missed).map(BrokerId::as_str));
+        Err(if missed.is_empty() {
+            "this server has lost its cluster: no controller answers".to_owned()
+        } else {
+            format!("this server has lost its cluster: it has no working link to `{}`", missed.join("`, `"))
+        })
+    }
+
     /// Translates the metadata's reason into the broker's.
     pub(crate) fn unavailable(&self, reason: Unavailable) -> MetadataUnavailable {
         match reason {

@@ -9,6 +9,7 @@ use liftbridge_types::{BrokerId, BrokerIncarnation};
 use tokio::sync::watch;
 
 use crate::cluster::agreement::Agreement;
+use crate::cluster::contact::Contact;
 use crate::cluster::moved_servers::MovedServers;
 use crate::cluster::progress::Progress;
 use crate::cluster::{Lifecycle, Readiness};
@@ -23,6 +24,7 @@ pub(crate) struct ClusterMember {
     pub(crate) metadata: Metadata,
     pub(crate) agreement: Agreement,
     pub(crate) peers: Arc<dyn Peers>,
+    pub(crate) contact: Contact,
     pub(crate) disk: Arc<DiskWatch>,
     /// Answers the calls that this server makes to itself. Unset until it answers other servers.
     inbox: OnceLock<Arc<dyn PeerInbox>>,
@@ -69,6 +71,7 @@ impl ClusterMember {
             agreement: Agreement::new(metadata.clone(), Arc::clone(&peers), raft_status.clone(), carried_out),
             metadata,
             peers,
+            contact: Contact::default(),
             disk,
             inbox: OnceLock::new(),
             moved_servers: MovedServers::default(),
@@ -86,6 +89,7 @@ impl ClusterMember {
     pub(crate) fn on_registered(&self, incarnation: BrokerIncarnation) {
         self.incarnation.get_or_init(|| incarnation);
         self.readiness.send_replace(Readiness::Opening);
+        self.contact.set_lost(false);
     }
 
     /// This broker's incarnation; `None` until the cluster has registered it.

@@ -170,7 +170,12 @@ impl LeadershipCalls<'_> {
             // With a slow disk, a later attempt would fare no better. Publishes that are not committed end
             // with an error that says so.
             let moves_anyway = number == WAVES.len() && member.must_hand_over_unsettled();
-            let ready = held.split_off(settled.into_iter().map(|is_settled| is_settled || moves_anyway));
+            // The same holds for a leader without its followers, so it does not even wait.
+            let is_ready = |(partition, is_settled): (&Arc<LocalPartition>, bool)| {
+                is_settled || moves_anyway || self.is_blocked_by_links(partition)
+            };
+            let chosen = Vec::from_iter(held.partitions.iter().zip(settled).map(is_ready));
+            let ready = held.split_off(chosen.into_iter());
             ready.give_away();
             let commands = entries::of_moves(moves_of(&ready), level);
             let reached = join_all(commands.into_iter().map(|command| member.agreement.reach(command)));
@@ -178,6 +183,13 @@ impl LeadershipCalls<'_> {
         }
         stuck.extend(moves_of(&held));
         Ok(stuck)
+    }
+
+    fn is_blocked_by_links(self, partition: &LocalPartition) -> bool {
+        let route = partition.route();
+        let state = self.node.member.metadata.state();
+        let Some(stream) = state.streams().get(route.stream.as_str()) else { return false };
+        stream.partition(route.partition).is_some_and(|agreed| state.is_blocked_by_links(stream, agreed))
     }
 
     fn partition_of(self, MoveLeader { partition: name, .. }: &MoveLeader) -> Option<Arc<LocalPartition>> {
@@ -192,10 +204,13 @@ pub(crate) async fn give_back_leaderships(node: Weak<Node>) {
     while let Some(carried_out) = progress.beyond(seen).await {
         tokio::time::sleep(GIVING_BACK_INTERVAL).await;
         let Some(node) = node.upgrade().filter(|node| node.member.sends_heartbeats()) else { return };
-        let moves = node.member.metadata.state().strayed_leaderships(&node.member.id);
+        let unsteady = node.member.contact.unsteady.lock().clone();
+        let moves = node.member.metadata.state().strayed_leaderships(&node.member.id, &unsteady);
         if moves.is_empty() {
-            // Nothing is left to do until another change is committed.
-            seen = carried_out;
+            // Nothing is left to do until another change is committed, unless a server is about to count as steady.
+            if unsteady.iter().all(|id| !node.member.metadata.state().brokers().is_serving(id)) {
+                seen = carried_out;
+            }
             continue;
         }
         Broker::of(node).leaderships().give_back(moves).await;

@@ -183,6 +183,7 @@ pub(crate) async fn begin_node(
         access: AccessNotifier::default(),
         late_relay: LateRelay::default(),
         settings: OnceLock::new(),
+        certificates: OnceLock::new(),
         histories: Histories::default(),
         served_links: Default::default(),
         compacted_archives: Default::default(),
@@ -245,6 +246,7 @@ impl Start {
         tokio::spawn(crate::mqtt::maintain_sessions(Arc::downgrade(&node)));
         tokio::spawn(crate::schemas::follow_schemas(Arc::downgrade(&node)));
         tokio::spawn(crate::own_streams::reclaim_internal_streams(Arc::downgrade(&node)));
+        tokio::spawn(crate::follow::watch_network(Arc::downgrade(&node), config.cluster.session_timeout()));
         tokio::spawn(give_back_leaderships(Arc::downgrade(&node)));
         tokio::spawn(crate::balancing::keep_balanced(Arc::downgrade(&node)));
         tokio::spawn(complete_paused(Arc::downgrade(&node.replicas)));
@@ -384,6 +386,8 @@ fn report_journal_damage(volume: &dyn Volume) -> Result<bool, StartError> {
 fn meet_peers(node: &Arc<Node>, question: Question, membership: Option<Membership>) {
     let cluster_id = node.member.metadata.state().cluster_id().to_owned();
     node.member.peers.introduce(&node.member.id, Some(&cluster_id));
+    // The inbox comes first, because it has to hear of each link that opens.
+    node.member.open(Inbox::new(node, question));
     let knows_any = node.member.metadata.state().nodes().iter().len() > 0;
     match membership {
         Some(Membership { peers, .. }) if !knows_any => {
@@ -393,7 +397,6 @@ fn meet_peers(node: &Arc<Node>, question: Question, membership: Option<Membershi
         }
         _ => node.member.tell_peers(),
     }
-    node.member.open(Inbox::new(node, question));
 }
 
 /// Waits until the controller hears from this broker, and until its server votes, if it is to vote. Waits for

@@ -1,8 +1,8 @@
-//! What readiness checks are told while a node starts, and about its disk.
+//! What readiness checks are told while a node starts, and when its clients should use other servers.
 
 use std::time::Duration;
 
-use liftbridge_metadata_raft::{DiskSpeed, RaftStatus};
+use liftbridge_metadata_raft::{DiskSpeed, Partition as AgreedPartition, RaftStatus};
 
 use crate::broker::Broker;
 use crate::cluster::Readiness;
@@ -36,18 +36,47 @@ impl Broker {
         }
     }
 
-    /// Whether the disk is fit for new clients. A slow disk is fit if most others are slow too, or a load balancer
+    /// Whether this server is fit for new clients. A slow disk is fit if most others are slow too, or a load balancer
     /// would have no server left.
     ///
     /// # Errors
-    /// Returns what is wrong with the disk.
-    pub fn check_disk(&self) -> Result<(), &'static str> {
+    /// Returns what is wrong with the disk, or that this server has lost its cluster.
+    pub fn check_fitness(&self) -> Result<(), String> {
         let member = &self.node.member;
         match member.disk.speed() {
-            DiskSpeed::Hung => Err("the disk of the data directory hangs"),
-            DiskSpeed::Slow if member.is_disk_marked() => Err("the disk of the data directory is slow"),
-            DiskSpeed::Slow | DiskSpeed::Normal => Ok(()),
+            DiskSpeed::Hung => Err("the disk of the data directory hangs".to_owned()),
+            DiskSpeed::Slow if member.is_disk_marked() => Err("the disk of the data directory is slow".to_owned()),
+            DiskSpeed::Slow | DiskSpeed::Normal => member.check_contact(),
         }
+    }
+
+    /// Whether clients should use other servers, because no controller answers this one, or because its links to
+    /// several servers are broken. The others may be down, so a client that insists is still served.
+    pub fn has_lost_cluster(&self) -> bool {
+        self.node.member.contact.is_lost()
+    }
+
+    /// Returns as soon as [`Self::has_lost_cluster`] is true.
+    pub async fn until_cluster_is_lost(&self) {
+        self.node.member.contact.until_lost().await;
+    }
+
+    /// Returns as soon as [`Self::has_lost_cluster`] is false.
+    pub async fn until_cluster_is_found(&self) {
+        self.node.member.contact.until_found().await;
+    }
+
+    /// Whether clients are told of the partition's leader. They are not if that is this server, and another replica may
+    /// lead by now without its knowledge.
+    pub fn names_as_leader(&self, partition: &AgreedPartition) -> bool {
+        let may_be_replaced = partition.leader.as_ref() == Some(self.id()) && partition.replicas.len() > 1;
+        !(may_be_replaced && self.is_out_of_touch())
+    }
+
+    /// Whether this server has lost its cluster, and its metadata may be out of date. It is not if only links to other
+    /// servers than the controller are broken.
+    pub fn is_out_of_touch(&self) -> bool {
+        self.has_lost_cluster() && self.node.member.is_cut_off()
     }
 
     /// Whether clients have to use other servers, because the disk hangs and the lease is over.
@@ -60,10 +89,23 @@ impl Broker {
         self.node.member.disk.until_out_of_service().await;
     }
 
-    /// Like [`Self::until_out_of_service`], but an outage that has begun already does not count.
-    pub async fn until_next_out_of_service(&self) {
-        self.node.member.disk.until_in_service().await;
-        self.until_out_of_service().await;
+    /// Returns when this server loses its cluster or goes out of service. An outage that has begun already does not
+    /// count, so a client that comes back all the same can stay.
+    pub async fn until_clients_must_leave(&self) {
+        let member = &self.node.member;
+        let disk_hangs = async {
+            member.disk.until_in_service().await;
+            member.disk.until_out_of_service().await;
+        };
+        let cluster_is_lost = async {
+            member.contact.until_found().await;
+            member.contact.until_lost().await;
+        };
+        tokio::select! {
+            biased;
+            () = disk_hangs => {}
+            () = cluster_is_lost => {}
+        }
     }
 
     /// The number of this server's replicas that have a leader to catch up with, and are not in sync yet.
@@ -82,5 +124,6 @@ impl Broker {
         if !was_member || alone || self.node.member.is_registered() {
             std::future::pending::<()>().await;
         }
+        self.node.member.contact.set_lost(true);
     }
 }

@@ -88,6 +88,7 @@ impl LocalReplicas {
             let impairment = match broker.disk.speed {
                 _ if broker.fenced => Impairment::Fenced,
                 DiskSpeed::Hung => Impairment::HungDisk,
+                _ if !state.brokers().are_linked(&self.member.id, id) => Impairment::Unreachable,
                 DiskSpeed::Slow => Impairment::SlowDisk,
                 DiskSpeed::Normal => return None,
             };

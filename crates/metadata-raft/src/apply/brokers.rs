@@ -7,7 +7,7 @@ use liftbridge_types::BrokerIncarnation;
 use crate::cluster_event::ClusterEvent;
 use crate::cluster_state::{ClusterState, FEATURE_LEVEL};
 use crate::command::QUEUES_LEVEL;
-use crate::command::{AdvertiseKafka, BrokerLife, RegisterBroker};
+use crate::command::{AdvertiseKafka, BrokerLife, RegisterBroker, ReportUnreachable};
 use crate::failover::{ReplicaRoles, with_comparing_leader, with_serving_leader, without, without_log_of};
 use crate::log_index::LogIndex;
 use crate::rejection::Rejection;
@@ -54,6 +54,7 @@ impl ClusterState {
             // A restart frees no space, but the new incarnation measures the speed anew.
             disk: known.map_or_else(Disk::default, |broker| Disk { speed: DiskSpeed::Normal, ..broker.disk }),
             settings: known.and_then(|broker| broker.settings.clone()),
+            unreachable: BTreeSet::new(),
             load,
         };
         let mut lost = BTreeSet::new();
@@ -64,6 +65,7 @@ impl ClusterState {
             lost = member.lost;
         }
         self.brokers.insert(id.clone(), broker);
+        self.brokers.forget_links_to(&id);
         let mut events: Vec<ClusterEvent> = moved.into_iter().collect();
         events.push(ClusterEvent::BrokerRegistered { id: id.clone(), incarnation });
         let has_queues = self.feature_level >= QUEUES_LEVEL;
@@ -130,6 +132,14 @@ impl ClusterState {
     pub(crate) fn advertise_kafka(&mut self, command: AdvertiseKafka) -> Result<(), Rejection> {
         let BrokerLife { id, .. } = self.of_present_life(command.broker)?;
         self.brokers.get_mut(&id).ok_or(Rejection::Stale)?.kafka_addresses = command.addresses;
+        Ok(())
+    }
+
+    pub(crate) fn report_unreachable(&mut self, command: ReportUnreachable) -> Result<(), Rejection> {
+        let BrokerLife { id, .. } = self.of_present_life(command.broker)?;
+        let is_other = |life: &BrokerLife| life.id != id && self.brokers.in_life(life).is_some();
+        let unreachable = command.unreachable.into_iter().filter(is_other).map(|life| life.id).collect();
+        self.brokers.get_mut(&id).ok_or(Rejection::Stale)?.unreachable = unreachable;
         Ok(())
     }
 

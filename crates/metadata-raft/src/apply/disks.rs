@@ -83,7 +83,7 @@ mod tests {
         cluster.done(Command::ChangeInSync(cluster.in_sync("s", 0, &["1", "3"])));
         assert_eq!(cluster.state.moves().len(), 1, "the new replica has not arrived");
         cluster.done(Command::ChangeInSync(cluster.in_sync("s", 0, &["1", "3", "4"])));
-        cluster.done(Command::MoveLeaders(cluster.state.strayed_leaderships(&broker("1"))));
+        cluster.done(Command::MoveLeaders(cluster.state.strayed_leaderships(&broker("1"), &[].into())));
         cluster.check("s", "3: 2 3 4 / 3 4");
         assert!(cluster.state.moves().is_empty());
     }

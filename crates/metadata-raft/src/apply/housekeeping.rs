@@ -123,9 +123,9 @@ mod tests {
         }
         let partition = cluster.in_sync("s", 0, &[]).partition;
         cluster.done(Command::AssignReplicas(AssignReplicas { partition, replicas: vec![broker(target)] }));
-        assert!(cluster.state.strayed_leaderships(&source).is_empty(), "the target is not in sync yet");
+        assert!(cluster.state.strayed_leaderships(&source, &[].into()).is_empty(), "the target is not in sync yet");
         cluster.done(Command::ChangeInSync(cluster.in_sync("s", 0, &[target, source.as_str()])));
-        cluster.done(Command::MoveLeaders(cluster.state.strayed_leaderships(&source)));
+        cluster.done(Command::MoveLeaders(cluster.state.strayed_leaderships(&source, &[].into())));
         cluster.check("s", &format!("{target}: {target} / {target}"));
         assert!(cluster.state.moves().is_empty());
     }

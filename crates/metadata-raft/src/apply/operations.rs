@@ -80,7 +80,7 @@ mod tests {
 
     /// Carries out the moves that the leader wants, and returns the leader after them.
     fn settle(cluster: &mut Cluster) -> String {
-        let moves = cluster.state.strayed_leaderships(&broker(&leader(cluster)));
+        let moves = cluster.state.strayed_leaderships(&broker(&leader(cluster)), &[].into());
         commit(cluster, Command::MoveLeaders(moves));
         leader(cluster)
     }

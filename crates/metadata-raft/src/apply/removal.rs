@@ -46,6 +46,7 @@ impl ClusterState {
             })
         });
         self.brokers.remove(&id);
+        self.brokers.forget_links_to(&id);
         events.extend(self.agree_on_settings(index));
         Arc::make_mut(&mut self.access).forget_server(index.get(), id.as_str());
         events.extend(self.mark_leaving(&id));

@@ -5,7 +5,8 @@ use liftbridge_types::BrokerId;
 use crate::cluster_event::ClusterEvent;
 use crate::cluster_state::ClusterState;
 use crate::command::{
-    BALANCING_LEVEL, BrokerLife, ChangeInSync, Command, DrainBroker, MoveLeader, ReplicaCount, SetDisk,
+    BALANCING_LEVEL, BrokerLife, ChangeInSync, Command, DrainBroker, MoveLeader, NETWORK_LEVEL, ReplicaCount,
+    ReportUnreachable, SetDisk,
 };
 use crate::log_index::LogIndex;
 use crate::rejection::Rejection;
@@ -36,6 +37,18 @@ impl Cluster {
         let mut cluster = Self { state: ClusterState::founded_at("test".to_owned(), BALANCING_LEVEL), index: 1 };
         cluster.join(racks);
         cluster
+    }
+
+    /// Like [`Self::of`], but the servers can report their network links.
+    pub(crate) fn with_links(servers: u64) -> Self {
+        let mut cluster = Self::of(servers);
+        cluster.state.feature_level = NETWORK_LEVEL;
+        cluster
+    }
+
+    pub(crate) fn report_unreachable(&mut self, id: &str, others: &[&str]) {
+        let unreachable = others.iter().map(|other| self.life(other)).collect();
+        self.done(Command::ReportUnreachable(ReportUnreachable { broker: self.life(id), unreachable }));
     }
 
     pub(crate) fn join(&mut self, racks: &str) {

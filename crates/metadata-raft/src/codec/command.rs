@@ -20,7 +20,7 @@ use liftbridge_types::{
 use prost::Message;
 
 use super::{
-    DecodeError, archive, balancing, broker_id, check_version, directory_id, housekeeping, kafka, overrides,
+    DecodeError, archive, balancing, broker_id, check_version, directory_id, housekeeping, kafka, network, overrides,
     partition_id, port, producers, queues, raft_id,
 };
 use crate::command::{
@@ -87,6 +87,7 @@ pub(crate) fn encode_command(command: Command) -> Vec<u8> {
         Command::PutQueue(queue) => Wire::PutQueue(queues::encode(&queue)),
         Command::ReportLoss(command) => Wire::ReportLoss(repairs::encode_loss(&command)),
         Command::MarkInternal(command) => Wire::MarkInternal(repairs::encode_mark(&command)),
+        Command::ReportUnreachable(command) => Wire::ReportUnreachable(network::encode_report(&command)),
         Command::DeclareSettings(command) => Wire::DeclareSettings(housekeeping::encode_declaration(&command)),
         Command::UpdateTombstones(updates) => Wire::UpdateTombstones(housekeeping::encode_updates(&updates)),
         Command::RemoveQueue(id) => Wire::RemoveQueue(id),
@@ -164,6 +165,7 @@ fn decode_kind(command: Wire) -> Result<Command, DecodeError> {
         Wire::PutQueue(wire) => Command::PutQueue(Box::new(queues::decode(wire)?)),
         Wire::ReportLoss(wire) => Command::ReportLoss(repairs::decode_loss(wire)?),
         Wire::MarkInternal(wire) => Command::MarkInternal(repairs::decode_mark(&wire)?),
+        Wire::ReportUnreachable(wire) => Command::ReportUnreachable(network::decode_report(wire)?),
         Wire::DeclareSettings(wire) => Command::DeclareSettings(housekeeping::decode_declaration(wire)?),
         Wire::UpdateTombstones(wire) => Command::UpdateTombstones(housekeeping::decode_updates(wire)?),
         Wire::RemoveQueue(id) => Command::RemoveQueue(id),

@@ -72,6 +72,7 @@ pub(crate) fn encode_snapshot(
         stopping: broker.is_stopping,
         disk: balancing::encode_disk(broker.disk),
         settings: broker.settings.as_deref().map(housekeeping::encode_settings),
+        unreachable: broker.unreachable.iter().map(ToString::to_string).collect(),
         fenced: broker.fenced,
         rack: broker.rack.clone(),
         feature_level: broker.feature_level,
@@ -190,6 +191,7 @@ fn decode_brokers(wire: Vec<v1::BrokerState>) -> Result<(Brokers, Vec<BrokerId>)
             is_stopping: broker.stopping,
             disk: balancing::decode_disk(broker.disk)?,
             settings: broker.settings.map(housekeeping::decode_settings).map(Arc::new),
+            unreachable: broker.unreachable.iter().map(|id| broker_id(id)).collect::<Result<_, _>>()?,
             load: Load::default(),
         };
         brokers.insert(id.clone(), broker);

@@ -128,6 +128,8 @@ impl RaftNode {
                 Duty::Propose(command) => self.propose_for(encode_command(command), None)?,
                 Duty::Change(change) => self.propose_change(&change)?,
                 Duty::Resign => self.resign(),
+                Duty::ResignTo(_) if self.unstored.is_some() => {}
+                Duty::ResignTo(successor) => self.raw.transfer_leader(successor.get()),
             }
         }
         Ok(())

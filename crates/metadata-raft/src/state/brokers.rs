@@ -1,7 +1,7 @@
 //! The brokers of the cluster and how many partitions each keeps and leads. Module `planner` decides where
 //! partitions go.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,6 +61,8 @@ pub struct Broker {
     pub disk: Disk,
     /// How it is configured. `None` until it has declared that.
     pub settings: Option<Arc<RankedSettings>>,
+    /// The brokers that it has reported as unreachable. [`Brokers::are_linked`] goes by the reports of both ends.
+    pub unreachable: BTreeSet<BrokerId>,
 }
 
 impl Broker {
@@ -144,6 +146,13 @@ impl Brokers {
     /// How many partitions a broker leads.
     pub(crate) fn led_by(&self, id: &BrokerId) -> u32 {
         self.get(id).map_or(0, |broker| broker.load.led)
+    }
+
+    /// Forgets all reports that this broker is unreachable.
+    pub(crate) fn forget_links_to(&mut self, id: &BrokerId) {
+        for broker in self.by_id.values_mut() {
+            broker.unreachable.remove(id);
+        }
     }
 
     pub(crate) fn insert(&mut self, id: BrokerId, broker: Broker) {

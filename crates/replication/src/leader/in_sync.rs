@@ -9,7 +9,8 @@
 //! - A replica joins in the incarnation in which the leader heard from it. If its broker has restarted without
 //!   its data since, the controller refuses the change (KIP-903).
 //! - The leader does not ask for a replica whose broker is fenced, or whose disk hangs.
-//! - A replica with a slow or hung disk leaves at once and stays out, as long as enough others are in sync.
+//! - A replica with a slow or hung disk, or behind a broken network link, leaves at once and stays out, as long as
+//!   enough others are in sync.
 //! - The request also names the replicas that reported damaged records, so that they do not count as eligible
 //!   to lead.
 //! - While the controller has not answered a change, both the old and the new set decide what is committed,
@@ -101,6 +102,7 @@ impl Leader {
             std::iter::once(me).chain(followers.map(|follower| self.replicas.life_of(&follower.id))).collect();
         let minimum = assignment.minimum_for_all();
         self.leave_out(&mut wanted, Impairment::HungDisk, minimum);
+        self.leave_out_unreachable(&mut wanted, minimum);
         // Commits wait for the leader's own disk in any case.
         if !self.impairments.contains_key(&self.replicas.me().id) {
             self.leave_out(&mut wanted, Impairment::SlowDisk, minimum.max(COPIES_WITHOUT_SLOW_MIN));
@@ -121,6 +123,15 @@ impl Leader {
             let first = impaired.min_by_key(|(_, life)| self.replicas.assignment().is_in_sync(&life.id));
             let Some((at, _)) = first else { return };
             wanted.remove(at);
+        }
+    }
+
+    /// Removes all followers behind broken links, or none. A leader that needs one of them is about to give way, and
+    /// its successor needs them in sync.
+    fn leave_out_unreachable(&self, wanted: &mut Vec<BrokerLife>, minimum: usize) {
+        let is_reached = |life: &BrokerLife| self.impairments.get(&life.id) != Some(&Impairment::Unreachable);
+        if wanted.iter().filter(|life| is_reached(life)).count() >= minimum {
+            wanted.retain(is_reached);
         }
     }
 

@@ -19,7 +19,7 @@ fn catch_up(cluster: &mut Cluster, stream: &str, number: u32) {
     let ids: Vec<&str> = replicas.iter().map(BrokerId::as_str).collect();
     cluster.done(Command::ChangeInSync(cluster.in_sync(stream, number, &ids)));
     for leader in replicas {
-        for back in cluster.state.strayed_leaderships(&leader) {
+        for back in cluster.state.strayed_leaderships(&leader, &[].into()) {
             cluster.done(Command::MoveLeader(back));
         }
     }
@@ -38,7 +38,7 @@ fn a_leaving_replica_stays_until_the_one_that_comes_has_everything() {
     cluster.check("s", "1: 4 2 3 1 / 2 3 1");
     cluster.done(Command::ChangeInSync(cluster.in_sync("s", 0, &["4", "2", "3", "1"])));
     cluster.check("s", "1: 4 2 3 1 / 4 2 3 1");
-    let [to_first] = &cluster.state.strayed_leaderships(&broker("1"))[..] else { panic!("4 is to lead") };
+    let [to_first] = &cluster.state.strayed_leaderships(&broker("1"), &[].into())[..] else { panic!("4 is to lead") };
     cluster.done(Command::MoveLeader(MoveLeader { ..to_first.clone() }));
     cluster.check("s", "4: 4 2 3 / 4 2 3");
 }

@@ -85,6 +85,30 @@ fn a_snapshot_keeps_the_agreed_settings_and_the_state_of_tombstones() {
 }
 
 #[test]
+fn golden_bytes_of_a_broken_link() {
+    use crate::codec::{decode_command, encode_command};
+    use crate::{Command, NETWORK_LEVEL, ReportUnreachable};
+
+    let mut state = ClusterState { feature_level: NETWORK_LEVEL, ..sample_of_level_2() };
+    let lives = Vec::from_iter(state.brokers.iter().map(|(id, broker)| life(id.as_str(), broker.incarnation.get())));
+    let report = ReportUnreachable { broker: lives[1].clone(), unreachable: vec![lives[0].clone()] };
+    state.apply(LogIndex::new(7), Command::ReportUnreachable(report)).unwrap();
+    let bytes = encode_snapshot(LogIndex::new(7), 2, &[1], &[2], &state);
+    assert!(bytes.windows(4).any(|field| field == b"\x8a\x01\x012"), "{}", bytes.escape_ascii());
+    assert_eq!(decode_snapshot(&bytes).unwrap().state, state);
+
+    let command =
+        Command::ReportUnreachable(ReportUnreachable { broker: life("a", 5), unreachable: vec![life("b", 6)] });
+    let bytes = encode_command(command.clone());
+    assert!(
+        bytes.ends_with(b"\xca\x03\x0e\x0a\x05\x0a\x01a\x10\x05\x12\x05\x0a\x01b\x10\x06"),
+        "{}",
+        bytes.escape_ascii()
+    );
+    assert_eq!(decode_command(&bytes).unwrap(), command);
+}
+
+#[test]
 fn golden_bytes_of_a_group() {
     let mut state = ClusterState { digest: None, ..sample_of_level_2() };
     state.apply(LogIndex::new(7), join("g", "c", &["s", "t"])).unwrap();

@@ -2,7 +2,7 @@
 
 use super::damage::damaged;
 use super::*;
-use crate::impairment::Impairment::{self, Fenced, HungDisk, SlowDisk};
+use crate::impairment::Impairment::{self, Fenced, HungDisk, SlowDisk, Unreachable};
 
 #[test]
 fn a_follower_that_lags_for_too_long_is_to_go_and_holds_nothing_back_once_that_is_agreed() {
@@ -261,6 +261,14 @@ fn a_slow_follower_stays_out_until_the_minimum_needs_it() {
     assert_eq!(asked(&fixture.agree(&["a", "b"])), [""; 0]);
     assert_eq!(impair(&mut fixture, &[("b", SlowDisk), ("c", SlowDisk)]), [""; 0], "they do not take turns");
     assert_eq!(impair(&mut fixture, &[("b", HungDisk), ("c", SlowDisk)]), ["a/1 c/1"]);
+}
+
+#[test]
+fn a_follower_behind_a_broken_link_leaves_at_once_if_the_others_suffice() {
+    assert_eq!(impair(&mut three(2), &[("c", Unreachable)]), ["a/1 b/1"]);
+    assert_eq!(impair(&mut three(2), &[("b", SlowDisk), ("c", Unreachable)]), ["a/1 b/1"]);
+    assert_eq!(impair(&mut three(2), &[("b", Unreachable), ("c", Unreachable)]), [""; 0], "a successor needs both");
+    assert_eq!(impair(&mut three(1), &[("b", Unreachable), ("c", Unreachable)]), ["a/1"]);
 }
 
 #[test]

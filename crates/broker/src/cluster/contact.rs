@@ -1,0 +1,51 @@
+//! What this server knows about its contact with the others. `follow/network_watch` keeps it up to date.
+
+use std::collections::BTreeSet;
+
+use liftbridge_types::BrokerId;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+/// This server's contact with the others.
+#[derive(Debug, Default)]
+pub(crate) struct Contact {
+    /// The servers with which messages get through in both directions.
+    linked: Mutex<BTreeSet<BrokerId>>,
+    /// The servers that were fenced a moment ago, or again and again.
+    pub(crate) unsteady: Mutex<BTreeSet<BrokerId>>,
+    is_lost: watch::Sender<bool>,
+}
+
+impl Contact {
+    pub(crate) fn on_link(&self, peer: &BrokerId, is_up: bool) {
+        let mut linked = self.linked.lock();
+        if is_up {
+            linked.insert(peer.clone());
+        } else {
+            linked.remove(peer);
+        }
+    }
+
+    pub(crate) fn linked(&self) -> BTreeSet<BrokerId> {
+        self.linked.lock().clone()
+    }
+
+    /// Whether this server has lost its cluster, so that its clients should use other servers.
+    pub(crate) fn is_lost(&self) -> bool {
+        *self.is_lost.borrow()
+    }
+
+    /// Returns whether that is news.
+    pub(crate) fn set_lost(&self, is_lost: bool) -> bool {
+        self.is_lost.send_if_modified(|known| std::mem::replace(known, is_lost) != is_lost)
+    }
+
+    pub(crate) async fn until_lost(&self) {
+        // This cannot fail, because `self` has the sender.
+        let _ = self.is_lost.subscribe().wait_for(|is_lost| *is_lost).await;
+    }
+
+    pub(crate) async fn until_found(&self) {
+        let _ = self.is_lost.subscribe().wait_for(|is_lost| !is_lost).await;
+    }
+}

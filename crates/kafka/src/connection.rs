@@ -8,11 +8,12 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use futures_util::future::OptionFuture;
 use liftbridge_kafka_codec::Frame;
 use liftbridge_pool::Claim;
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{sleep_until, timeout};
 
 use crate::calls::{self, Reply};
 use crate::requests::Requests;
@@ -38,6 +39,7 @@ pub(crate) async fn serve((source, target): (impl AsyncRead + Unpin, impl AsyncW
         biased;
         // Waiting requests would never be answered, and the metadata here is out of date.
         () = context.broker.until_out_of_service() => Err(Closing::new("disk", "the disk of this server hangs")),
+        () = context.broker.until_clients_must_leave() => Err(Closing::cut_off()),
         closing = exchange(source, target, &mut session) => closing,
     };
     if let Err(closing) = closing {
@@ -74,6 +76,7 @@ async fn read_requests(
     let mut outdated = pin!(session.offer.until_outdated(&context.broker));
     let mut requests = Requests::default();
     loop {
+        let sent_away = OptionFuture::from(session.closes_at().map(sleep_until));
         let next = async {
             session.wait_for_quotas().await;
             requests.next(&mut source, session).await
@@ -82,6 +85,7 @@ async fn read_requests(
             biased;
             () = &mut stopping => None,
             () = &mut outdated => return Err(Closing::new("upgrade", "the cluster offers newer requests now")),
+            Some(()) = sent_away => return Err(Closing::cut_off()),
             next = next => next?,
         };
         let Some((frame, mut claim)) = next else { return Ok(()) };

@@ -4,15 +4,18 @@ mod sasl;
 
 use std::fmt::Display;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use futures_util::future::OptionFuture;
 use liftbridge_auth::{AccessMode, Action, Authorized, Limit, Resource};
-use liftbridge_broker::{AgreedStream, Broker, ReadAhead};
+use liftbridge_broker::{AgreedPartition, AgreedStream, Broker, ReadAhead};
 use liftbridge_gate::{Caller, Delay, GateSession, Meter, Need, Pass};
 use liftbridge_kafka_codec::{ErrorCode, Uuid};
+use liftbridge_types::BrokerId;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tracing::warn;
 
 use crate::ahead::FetchesAhead;
@@ -28,6 +31,10 @@ use sasl::Sasl;
 /// Every client that has logged in has this right. An anonymous client has it only if a rule gives it anything.
 const ANY_CLIENT: Need<'_> = Need::on_cluster(Action::FetchMetadata);
 
+/// How long a client is still served after it was told of leaders that may be out of date. So one that finds no other
+/// server, and keeps coming back, can use the partitions that work here.
+const CUT_OFF_STAY: Duration = Duration::from_secs(1);
+
 /// Why the server closes a connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Closing {
@@ -39,6 +46,10 @@ pub(crate) struct Closing {
 impl Closing {
     pub(crate) fn new(reason: &'static str, text: impl Display) -> Self {
         Self { reason, text: text.to_string() }
+    }
+
+    pub(crate) fn cut_off() -> Self {
+        Self::new("cut_off", "this server has lost its cluster, so its clients should ask another one")
     }
 
     /// The client learns nothing but that its connection is closed. So the log has to tell why.
@@ -73,7 +84,9 @@ pub(crate) struct Client {
     /// Whether the last heartbeat of a share group was refused to make the client send its topics again.
     pub(crate) was_asked_for_topics: AtomicBool,
     /// When a fetch was last answered with a follower to read from.
-    pub(crate) sent_away_at: Option<tokio::time::Instant>,
+    pub(crate) sent_away_at: Option<Instant>,
+    /// See [`Client::send_away_if_cut_off`].
+    closes_at: OnceLock<Instant>,
     /// Tells it from other clients in the cache of the archive, and among share sessions.
     pub(crate) number: u64,
     /// See [`fixed_epoch_for`].
@@ -97,6 +110,11 @@ pub(crate) struct Session {
 }
 
 impl Session {
+    /// When the connection has to be closed, because its client should ask another server.
+    pub(crate) fn closes_at(&self) -> Option<Instant> {
+        self.client.as_ref()?.closes_at.get().copied()
+    }
+
     pub(crate) fn new(context: Arc<Context>, gate_session: GateSession, listener: usize, peer: SocketAddr) -> Self {
         let (client_id, sasl) = Default::default();
         let offer = SupportedApis::of(&context.broker);
@@ -181,6 +199,7 @@ impl Session {
             refusals: Arc::default(),
             latest_moves: Mutex::default(),
             sent_away_at: None,
+            closes_at: OnceLock::new(),
             fetches_ahead: FetchesAhead::new(&self.context.broker),
             read_ahead: ReadAhead::default(),
             was_asked_for_topics: AtomicBool::new(false),
@@ -209,6 +228,22 @@ impl Client {
         match u64::try_from(timeout_ms) {
             Ok(timeout @ 1..) => self.broker().answering_within(std::time::Duration::from_millis(timeout)),
             _ => self.broker().clone(),
+        }
+    }
+
+    /// The leader that this client is told of.
+    pub(crate) fn leader_of<'a>(&self, partition: &'a AgreedPartition) -> Option<&'a BrokerId> {
+        if partition.replicas.len() > 1 {
+            self.send_away_if_cut_off();
+        }
+        partition.leader.as_ref().filter(|_| self.broker().names_as_leader(partition))
+    }
+
+    /// Call it for an answer about the cluster that another server may know better. A client keeps asking on the
+    /// connection that it has, and looks for another server only when that is closed.
+    pub(crate) fn send_away_if_cut_off(&self) {
+        if self.broker().is_out_of_touch() {
+            self.closes_at.get_or_init(|| Instant::now() + CUT_OFF_STAY);
         }
     }
 

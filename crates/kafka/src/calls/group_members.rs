@@ -43,6 +43,9 @@ pub(super) async fn find_coordinator(
     for key in if version >= KEYS_VERSION { request.coordinator_keys } else { vec![request.key] } {
         consume_budget().await;
         let found = coordinator_of(client, &key, request.key_type, version).await;
+        if found.is_err() {
+            client.send_away_if_cut_off();
+        }
         let (error_code, error_message) = Failure::fields(&found);
         let (node_id, host, port) = found.unwrap_or((-1, String::new(), -1));
         coordinators.push(Coordinator { key, node_id, host, port, error_code, error_message });
@@ -77,7 +80,7 @@ async fn coordinator_of(client: &Client, key: &str, key_type: i8, version: i16) 
     };
     let partition = stream.partitions.get(partition.unsigned_abs() as usize);
     let nodes = client.nodes();
-    let leader = nodes.reachable_one(partition.and_then(|partition| partition.leader.as_ref()));
+    let leader = nodes.reachable_one(partition.and_then(|partition| client.leader_of(partition)));
     let (node, address) = leader.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
     Ok((node.number, address.host.clone(), address.port.into()))
 }

@@ -30,6 +30,9 @@ pub(super) async fn metadata(client: &Client, request: Request, version: i16) ->
         None => client.listed_topics().unwrap_or_default().into_iter().map(Ok).collect(),
         Some(topics) => find_all(client, topics, request.allow_auto_topic_creation).await,
     };
+    if found.iter().any(Result::is_err) {
+        client.send_away_if_cut_off();
+    }
     let nodes = client.nodes();
     let described = |stream: Arc<AgreedStream>| MetadataResponseTopic {
         error_code: ErrorCode::NONE,
@@ -38,7 +41,7 @@ pub(super) async fn metadata(client: &Client, request: Request, version: i16) ->
         is_internal: client.broker().is_servers_stream(stream.name.as_str()),
         partitions: stream
             .numbered_partitions()
-            .map(|it| describe_partition(it, &nodes, client.fixed_epoch_of(stream.id)))
+            .map(|it| describe_partition(client, it, &nodes, client.fixed_epoch_of(stream.id)))
             .collect(),
         topic_authorized_operations: authorized_operations(
             client,
@@ -102,11 +105,12 @@ async fn find_all(
 }
 
 pub(super) fn describe_partition(
+    client: &Client,
     (id, partition): (PartitionId, &AgreedPartition),
     nodes: &Nodes,
     fixed_epoch: Option<i32>,
 ) -> MetadataResponsePartition {
-    let leader = nodes.reachable_one(partition.leader.as_ref()).map(|(node, _)| node.number);
+    let leader = nodes.reachable_one(client.leader_of(partition)).map(|(node, _)| node.number);
     let is_offline = |id: &&BrokerId| !nodes.all.iter().any(|node| node.id == **id && node.is_live);
     MetadataResponsePartition {
         error_code: if leader.is_some() { ErrorCode::NONE } else { ErrorCode::LEADER_NOT_AVAILABLE },

@@ -38,7 +38,8 @@ pub(super) async fn describe(client: &Client, request: Request, _version: i16) -
                 let is_passed = |id: PartitionId| name == first_name && id.to_wire() < first_index;
                 let mut left = stream.numbered_partitions().filter(|(id, _)| !is_passed(*id));
                 let fixed_epoch = client.fixed_epoch_of(stream.id);
-                topic.partitions = left.by_ref().take(room).map(|it| described(it, &nodes, fixed_epoch)).collect();
+                topic.partitions =
+                    left.by_ref().take(room).map(|it| described(client, it, &nodes, fixed_epoch)).collect();
                 room -= topic.partitions.len();
                 topic.topic_id = client.context.topic_ids.of(stream.id);
                 topic.is_internal = client.broker().is_servers_stream(&name);
@@ -54,11 +55,12 @@ pub(super) async fn describe(client: &Client, request: Request, _version: i16) -
 
 /// As in Kafka, a partition without a leader is no error here.
 fn described(
+    client: &Client,
     (id, partition): (PartitionId, &AgreedPartition),
     nodes: &Nodes,
     fixed_epoch: Option<i32>,
 ) -> PartitionResponse {
-    let known = describe_partition((id, partition), nodes, fixed_epoch);
+    let known = describe_partition(client, (id, partition), nodes, fixed_epoch);
     PartitionResponse {
         error_code: ErrorCode::NONE,
         partition_index: known.partition_index,

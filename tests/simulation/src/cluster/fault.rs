@@ -1,4 +1,4 @@
-//! Faults that make correct servers delete what they must keep. Each shows that a rule about deletion can fail.
+//! Faults that make correct servers delete what they must keep, or stand still. Each shows that a rule can fail.
 
 /// A planted fault. The simulator forges an answer or a command, and the servers believe it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,11 +11,18 @@ pub enum ClusterFault {
     EchoedTime,
     /// Tombstones are declared removable while a replica is away.
     EarlyTombstoneRemoval,
+    /// The controller refuses what other servers report of broken links.
+    UnreportedLinks,
 }
 
 impl ClusterFault {
-    const ALL: [Self; 4] =
-        [Self::FalseConfirmation, Self::ImposedDefaults, Self::EchoedTime, Self::EarlyTombstoneRemoval];
+    const ALL: [Self; 5] = [
+        Self::FalseConfirmation,
+        Self::ImposedDefaults,
+        Self::EchoedTime,
+        Self::EarlyTombstoneRemoval,
+        Self::UnreportedLinks,
+    ];
 }
 
 impl std::str::FromStr for ClusterFault {

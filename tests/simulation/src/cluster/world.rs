@@ -5,6 +5,7 @@ mod access;
 mod accidents;
 mod balancing;
 mod bookmarks;
+mod broken_links;
 mod clients;
 mod clocks;
 mod configuring;

@@ -70,6 +70,9 @@ impl World {
         if self.try_deleting_in_absence()? {
             self.become_well()?;
         }
+        if self.try_broken_links()? {
+            self.become_well()?;
+        }
         if self.try_harming_files()? {
             self.become_well()?;
             self.check_harmed_files()?;
@@ -231,6 +234,9 @@ impl World {
             }
             if let Some(disk) = broker.map(|it| it.disk).filter(|it| it.is_full || it.speed != DiskSpeed::Normal) {
                 return Some(format!("the disk of server {number} still counts as {disk:?}"));
+            }
+            if let Some(other) = broker.and_then(|broker| broker.unreachable.first()) {
+                return Some(format!("server {number} still reports server {other} as unreachable"));
             }
             if process.state().as_ref() != Some(state) {
                 return Some(format!("server {number} has applied {}", process.applied()));

@@ -1,6 +1,6 @@
 //! Forges the answers and commands of a [`ClusterFault`].
 
-use liftbridge_broker::calls::{Answer, Call, LeaderEpochEnd, ServerTime};
+use liftbridge_broker::calls::{Answer, Call, LeaderEpochEnd, ProposeAnswer, ServerTime};
 use liftbridge_metadata_raft::{BrokerLife, Command, DeclareSettings, Tombstones, TombstonesUpdate};
 use liftbridge_types::Offset;
 
@@ -27,6 +27,11 @@ impl World {
             }
             (ClusterFault::EchoedTime, Call::Time(_)) if !self.mended_at.is_zero() => {
                 Answer::Time(ServerTime { own: self.servers[&from].wall(self.now), agreed: None })
+            }
+            (ClusterFault::UnreportedLinks, Call::Propose(it))
+                if matches!(it.command, Command::ReportUnreachable(_)) =>
+            {
+                Answer::Propose(ProposeAnswer::Refused { reason: "planted".to_owned() })
             }
             _ => return None,
         };

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use liftbridge_auth::{Action, Authorized, Limit};
+use liftbridge_types::internal_streams::has_reserved_prefix;
 
 use crate::caller::{Caller, RequestCounters};
 use crate::meter::{Delay, Meter};
@@ -61,7 +62,7 @@ impl Pass {
         let counters = self.caller.decide(&self.permissions, request)?;
         counters.count();
         // The servers may create `__audit` while the call runs, so a decision about such a name is not kept.
-        if !need.resource.name.starts_with("__") {
+        if !has_reserved_prefix(need.resource.name) {
             self.name.replace_range(.., shortened(need.resource.name));
             self.last = Some((need.action, counters));
         }

@@ -3,16 +3,15 @@
 //! Any page can send a `POST` to the loopback address, or open a WebSocket there. CORS prevents neither. So a request
 //! from a page is refused before any other step, unless its origin is listed.
 
-use std::net::IpAddr;
 use std::str::FromStr;
 
 use axum::extract::Request;
-use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use thiserror::Error;
 use tracing::warn;
 
+use super::own_hosts::{self, named_host};
 use super::parameters::header_text;
 use super::refusal::{Code, Refusal, quoted};
 
@@ -73,8 +72,8 @@ impl FromStr for Origin {
 #[derive(Debug)]
 pub(super) struct Browsers {
     origins: Vec<Origin>,
-    /// The name of this server. No other site can have a page with that name.
-    host: Option<String>,
+    /// The name of this server, and those of the origins. No other site can have a page with such a name.
+    hosts: Vec<String>,
     is_on_loopback: bool,
 }
 
@@ -83,20 +82,18 @@ impl Browsers {
         if origins.iter().any(|origin| origin.host.is_none()) {
             warn!("`http.origins` has `*`: every web page that a user of this network opens can publish and read");
         }
-        Self { origins, host, is_on_loopback }
+        let hosts = origins.iter().filter_map(|origin| origin.host.clone()).chain(host).collect();
+        Self { origins, hosts, is_on_loopback }
     }
 
     /// Checks a request, and returns the origin of its page if it has one.
     pub(super) fn admit(&self, request: &Request) -> Result<Option<HeaderValue>, Refusal> {
         let refused = |error: String| Err(Refusal::new(Code::Forbidden, error));
         let headers = request.headers();
-        let host = request.uri().authority().map_or_else(|| header_text(headers, "host"), Authority::as_str);
-        // A page can point its own name to the loopback address. Its requests then need no `Origin`.
-        if self.is_on_loopback && !self.is_own(host) {
-            return refused(format!(
-                "the host is {}: use `localhost` or an address, or add its origin to `http.origins`",
-                quoted(host)
-            ));
+        let host = named_host(request.uri(), headers);
+        // A page that has pointed its name to the loopback address needs no `Origin`. A browser always names a host.
+        if self.is_on_loopback && !host.is_empty() {
+            own_hosts::check(host, &self.hosts, "add its origin to `http.origins`")?;
         }
         let Some(origin) = headers.get(header::ORIGIN) else {
             // Images and links have no `Origin` either.
@@ -117,16 +114,7 @@ impl Browsers {
     pub(super) fn has_own_origin(&self, request: &Request) -> bool {
         let host = header_text(request.headers(), "host");
         let origin = header_text(request.headers(), "origin").split_once("://");
-        origin.is_some_and(|(_, authority)| authority == host) && !host.is_empty() && self.is_own(host)
-    }
-
-    fn is_own(&self, host: &str) -> bool {
-        let Ok(authority) = host.parse::<Authority>() else { return host.is_empty() };
-        let name = authority.host().to_ascii_lowercase();
-        name == "localhost"
-            || self.host.as_ref().is_some_and(|own| own.eq_ignore_ascii_case(&name))
-            || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
-            || self.origins.iter().any(|origin| origin.host.as_ref() == Some(&name))
+        origin.is_some_and(|(_, authority)| authority == host) && own_hosts::is_own(host, &self.hosts)
     }
 }
 

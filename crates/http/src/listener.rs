@@ -59,6 +59,11 @@ impl HttpConfig {
     }
 }
 
+/// Whether only local clients reach a listener on `host`. `is_declared_local` is the setting `http.loopback`.
+pub fn counts_as_loopback(host: &str, is_declared_local: bool) -> bool {
+    is_declared_local || liftbridge_types::is_loopback(host)
+}
+
 /// A running HTTP listener.
 #[derive(Debug)]
 pub struct HttpListener {
@@ -77,7 +82,7 @@ impl HttpListener {
         let HttpConfig { tls, message_bytes_max, inspector, are_metrics_open, gate, .. } = config;
         let is_encrypted = tls != HttpTls::None;
         let bound = Self { address: listener.address(), backend: Arc::default() };
-        let is_on_loopback = config.counts_as_loopback || bound.address.ip().is_loopback();
+        let is_on_loopback = counts_as_loopback(&bound.address.ip().to_string(), config.counts_as_loopback);
         let new_api =
             |config| Api::new(config, message_bytes_max, is_on_loopback, Arc::clone(&bound.backend), lifetime.clone());
         let console = config.console.map(|config| {
@@ -105,7 +110,7 @@ impl HttpListener {
     pub async fn bind_registry(config: HttpConfig, lifetime: &Lifetime) -> Result<Self, BindError> {
         let listener = config.listen("schemas").await?;
         let bound = Self { address: listener.address(), backend: Arc::default() };
-        let is_on_loopback = bound.address.ip().is_loopback();
+        let is_on_loopback = liftbridge_types::is_loopback(&bound.address.ip().to_string());
         let backend = Arc::clone(&bound.backend);
         let api = config.api.unwrap_or_default();
         let api = Api::new(api, config.message_bytes_max, is_on_loopback, backend, lifetime.clone());

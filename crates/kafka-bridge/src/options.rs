@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use liftbridge_types::internal_streams::is_bookkeeping;
+
 /// When the bridge ends by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Until {
@@ -39,7 +41,7 @@ pub struct BridgeOptions {
 /// Whether a name matches one of these patterns. Names that begin with `__` belong to servers, and must be written out.
 pub(crate) fn matches(patterns: &[String], name: &str) -> bool {
     patterns.iter().any(|pattern| match pattern.strip_suffix('*') {
-        Some(prefix) => name.starts_with(prefix) && !name.starts_with("__"),
+        Some(prefix) => name.starts_with(prefix) && !is_bookkeeping(name),
         None => pattern == name,
     })
 }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use liftbridge_auth::{Action, ActionSet, Kind, Member, Named, Rule, Scope, Target, check_name};
+use liftbridge_types::internal_streams::has_reserved_prefix;
 use serde::Serialize;
 use thiserror::Error;
 
@@ -109,7 +110,7 @@ impl Conversion {
     /// allows.
     fn deny_internal_streams(&mut self) {
         let internal = self.rules.iter().filter_map(|rule| match &rule.scope {
-            Scope::Stream(Named::Name(name)) if !rule.denies && name.starts_with("__") => Some(Arc::clone(name)),
+            Scope::Stream(Named::Name(name)) if !rule.denies && has_reserved_prefix(name) => Some(Arc::clone(name)),
             _ => None,
         });
         for name in internal.collect::<BTreeSet<_>>() {

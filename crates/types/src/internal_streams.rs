@@ -159,6 +159,20 @@ pub fn is_reserved(name: &str) -> bool {
     named(name).is_some()
 }
 
+/// Whether a name begins like those of the servers, and so may belong to them now or in a later release. Users may have
+/// such streams, but no stream gets such a name as a side effect of a setting, a queue or a link.
+#[inline]
+pub fn has_reserved_prefix(name: &str) -> bool {
+    name.starts_with("__")
+}
+
+/// Whether a stream is bookkeeping, ours or that of a tool such as Debezium. Lists, patterns and traces pass over it
+/// unless a user asks for it.
+#[inline]
+pub fn is_bookkeeping(name: &str) -> bool {
+    has_reserved_prefix(name)
+}
+
 /// Segments of a table are small, because a new leader reads the whole partition, and only sealed segments are
 /// compacted.
 const TABLE_SEGMENT_BYTES: u64 = 16 * 1024 * 1024;
@@ -196,6 +210,13 @@ impl Keeps {
 mod tests {
     use super::*;
     use crate::StreamSettings;
+
+    #[test]
+    fn each_stream_of_the_servers_has_the_prefix_that_the_guards_look_for() {
+        assert!(ALL.iter().all(|stream| has_reserved_prefix(stream.name) && is_bookkeeping(stream.name)));
+        assert!(has_reserved_prefix("__debezium-heartbeat") && !is_reserved("__debezium-heartbeat"));
+        assert!(!has_reserved_prefix("_schemas") && !is_bookkeeping("orders__eu"));
+    }
 
     #[test]
     fn no_default_of_the_server_removes_a_key_from_a_table_or_pauses_a_stream() {

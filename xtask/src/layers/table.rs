@@ -71,7 +71,7 @@ pub(super) const LAYERS: &[Layer] = &[
     },
     Layer {
         name: "liftbridge-policy-file",
-        may_use: MayUse::Only(&["liftbridge-auth"]),
+        may_use: MayUse::Only(&["liftbridge-types", "liftbridge-auth"]),
         never: &["tonic", "prost", "axum", "hyper", "raft"],
     },
     Layer {

@@ -11,6 +11,7 @@ use liftbridge_boxed::boxed;
 use liftbridge_coordinator::SharedTable;
 use liftbridge_metadata_raft::{Command, DELAYS_LEVEL, Queue, QueuedStream, Rejection};
 use liftbridge_queues::{QueueError, failed_stream, retry_stream};
+use liftbridge_types::internal_streams::has_reserved_prefix;
 use liftbridge_types::{
     GroupId, Offset, QueueOrder, QueueSettings, QueueStart, SettingOverrides, StreamName, Subject, SyncPolicy,
     TopicConfigs,
@@ -253,7 +254,7 @@ impl QueueCalls<'_> {
                     QueuedStream { generation: 0, stream_id: liftbridge_types::StreamId::new(0), starts: Vec::new() };
                 plan.after.streams.entry(name).or_insert(stream);
             }
-            if self.broker.agreed(text).is_some() || text.starts_with("__") && !is_for_reports {
+            if self.broker.agreed(text).is_some() || has_reserved_prefix(text) && !is_for_reports {
                 continue;
             }
             plan.missing.push(self.own_stream_request(&plan.after, text)?);

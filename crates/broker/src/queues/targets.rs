@@ -10,6 +10,7 @@ use liftbridge_auth::Action;
 use liftbridge_metadata_raft::Queue;
 use liftbridge_partition::{Publish, PublishError, PublishOutcome, PublishReply, Writer};
 use liftbridge_queues::{failed_stream, retry_stream};
+use liftbridge_types::internal_streams::has_reserved_prefix;
 use liftbridge_types::{AckPolicy, Message, PartitionId, REPLY_HEADER, SUBJECT_HEADER, Subject, message_id};
 use thiserror::Error;
 use tokio::sync::oneshot;
@@ -101,7 +102,7 @@ impl QueueCalls<'_> {
             .streams
             .keys()
             .filter(|source| streams.get(source.as_str()).is_some_and(|stream| stream.settings.encryption));
-        let why = if name.starts_with("__") {
+        let why = if has_reserved_prefix(name) {
             "its name begins with `__`".to_owned()
         } else if queue.streams.contains_key(name) {
             // Each dead letter would be delivered, fail, and get a dead letter of its own.

@@ -1,13 +1,11 @@
 //! Keeps other web pages away from the console. They run in the operator's browser, which can reach this server.
 
-use std::net::IpAddr;
-
 use axum::http::request::Parts;
-use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 
+use crate::own_hosts::{self, named_host};
 use crate::parameters::header_text;
-use crate::refusal::{Code, Refusal, quoted};
+use crate::refusal::{Code, Refusal};
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; \
                       frame-ancestors 'none'; base-uri 'none'; form-action 'none'; require-trusted-types-for 'script'";
@@ -15,14 +13,8 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 /// Refuses a request that another page may have made.
 pub(super) fn admit(head: &Parts, hosts: &[String]) -> Result<(), Refusal> {
     let (headers, refused) = (&head.headers, |error: String| Err(Refusal::new(Code::Forbidden, error)));
-    let host = head.uri.authority().map_or_else(|| header_text(headers, "host"), Authority::as_str);
-    // A page can point its own name to this server's address. For the browser, the console is then that page's origin.
-    if !host.parse().is_ok_and(|authority: Authority| is_own(authority.host(), hosts)) {
-        return refused(format!(
-            "the host is {}: use `localhost` or an address, or add it to `console.hosts`",
-            quoted(host)
-        ));
-    }
+    let host = named_host(&head.uri, headers);
+    own_hosts::check(host, hosts, "add it to `console.hosts`")?;
     if matches!(header_text(headers, "sec-fetch-site"), "cross-site" | "same-site") {
         return refused("another site has made this request: type the console's address, or use a bookmark".to_owned());
     }
@@ -32,11 +24,6 @@ pub(super) fn admit(head: &Parts, hosts: &[String]) -> Result<(), Refusal> {
         return refused("a change must be JSON, and come from the console's own origin".to_owned());
     }
     Ok(())
-}
-
-fn is_own(name: &str, hosts: &[String]) -> bool {
-    name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
-        || hosts.iter().map(String::as_str).chain(["localhost"]).any(|known| known.eq_ignore_ascii_case(name))
 }
 
 /// Adds the headers that every answer has.

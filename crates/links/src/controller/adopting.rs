@@ -5,7 +5,7 @@ use std::time::Duration;
 use liftbridge_broker::{LinkError, LinkRefusal};
 use liftbridge_metadata_raft::{Command, CreateStream, LinkCommand, ReplicaCount, decode_settings};
 use liftbridge_proto::v1::{LinkPattern, SourceDescription, SourceStream, StoredSource, StoredStream};
-use liftbridge_types::internal_streams::SCHEMAS;
+use liftbridge_types::internal_streams::{SCHEMAS, has_reserved_prefix};
 use liftbridge_types::{SchemaSettings, SettingOverrides, StreamName, Subject, Timestamp};
 use prost::Message;
 
@@ -236,7 +236,7 @@ impl Links {
         let theirs = matched.settings()?;
         let options = matched.options;
         if self.broker.is_servers_stream(name)
-            || name.starts_with("__") && name != matched.stream.name
+            || has_reserved_prefix(name) && name != matched.stream.name
             || name == SCHEMAS.name
         {
             return Err(LinkRefusal::Reserved.because("that name belongs to the servers"));

@@ -11,6 +11,7 @@ use std::ops::Range;
 
 use liftbridge_commitlog::EncodedBatch;
 use liftbridge_trace::{Carried, Kind, Span, Tracer};
+use liftbridge_types::internal_streams::is_bookkeeping;
 use liftbridge_types::span_attributes as names;
 use liftbridge_types::{LeaderEpoch, Message, Offset, TraceContext};
 
@@ -35,7 +36,7 @@ impl<'a> PartitionTracer<'a> {
     /// `None` while tracing is off, and for the servers' own streams.
     #[inline]
     pub(crate) fn of(route: &'a PartitionRoute) -> Option<Self> {
-        let tracer = liftbridge_trace::tracer().filter(|_| !route.stream.as_str().starts_with("__"))?;
+        let tracer = liftbridge_trace::tracer().filter(|_| !is_bookkeeping(route.stream.as_str()))?;
         Some(Self { begins_traces: tracer.begins_traces(), tracer, route })
     }
 

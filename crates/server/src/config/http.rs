@@ -1,6 +1,6 @@
 //! The settings of the HTTP listener: its address, its API, its console and its TLS.
 
-use liftbridge_http::{ConsoleConfig, HttpApiConfig, HttpTls};
+use liftbridge_http::{ConsoleConfig, HttpApiConfig, HttpTls, counts_as_loopback};
 use liftbridge_listener::TlsFiles;
 
 use super::addresses::{Addresses, HostPort, bind_address};
@@ -21,18 +21,13 @@ pub(super) fn http(settings: &Settings) -> Result<Option<HostPort>, ConfigError>
     }
 }
 
-/// Whether only local clients reach the listener at `address`, as far as the settings tell.
-fn counts_as_loopback(settings: &Settings, address: &HostPort) -> bool {
-    settings.flag("http.loopback") || liftbridge_types::is_loopback(&address.host)
-}
-
 /// Operators have opened the HTTP port to their monitoring because it was read-only. So the API is not on there unless
 /// they say so.
 pub(super) fn http_api(settings: &Settings) -> Result<Option<HttpApiConfig>, ConfigError> {
     let config = api_limits(settings)?;
     let is_on = |address: HostPort| match settings.is_given("http.api") {
         true => settings.flag("http.api"),
-        false => counts_as_loopback(settings, &address),
+        false => counts_as_loopback(&address.host, settings.flag("http.loopback")),
     };
     Ok(http(settings)?.is_some_and(is_on).then_some(config))
 }
@@ -42,7 +37,9 @@ pub(super) fn console(settings: &Settings, addresses: &Addresses) -> Result<Opti
     let is_on = match (http(settings)?, settings.is_given("console.enabled")) {
         (None, _) => false,
         (Some(_), true) => settings.flag("console.enabled"),
-        (Some(address), false) => counts_as_loopback(settings, &address) && http_api(settings)?.is_some(),
+        (Some(address), false) => {
+            counts_as_loopback(&address.host, settings.flag("http.loopback")) && http_api(settings)?.is_some()
+        }
     };
     let hosts = [settings.list("console.hosts"), vec![addresses.advertised_host.clone()]].concat();
     Ok(is_on.then_some(ConsoleConfig { hosts }))

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use liftbridge_mqtt::{IfRefused, MqttConfig};
+use liftbridge_types::internal_streams::has_reserved_prefix;
 use liftbridge_types::{StreamName, Subject};
 use thiserror::Error;
 
@@ -44,7 +45,7 @@ impl Mqtt {
         }
         let name = settings.text("mqtt.stream").unwrap_or_default();
         // Clients could otherwise write to the streams of the servers.
-        let is_usable = !name.starts_with("__") && Subject::new(&name).is_ok();
+        let is_usable = !has_reserved_prefix(&name) && Subject::new(&name).is_ok();
         let drops = settings.text("mqtt.refused").is_some_and(|text| text == "drop");
         let config = MqttConfig {
             address,

@@ -15,6 +15,8 @@ use tokio::task::{JoinSet, block_in_place};
 use tracing::{info, warn};
 
 use super::start_error::StartError;
+use liftbridge_http::counts_as_loopback;
+
 use crate::config::{Config, is_loopback};
 
 /// The folder of the metadata in the data directory.
@@ -83,7 +85,7 @@ impl Guard {
         self.gate.found(first_user).await.map_err(StartError::FirstUser)?;
         self.upkeep.spawn(self.gate.clone().run_upkeep(config.access.audit.stream));
         let is_local =
-            config.http_counts_as_loopback || config.http.as_ref().is_none_or(|http| is_loopback(&http.host));
+            config.http.as_ref().is_none_or(|http| counts_as_loopback(&http.host, config.http_counts_as_loopback));
         let is_exposed = config.console.is_some() && !is_local;
         let has_certificates = config.tls.as_ref().is_some_and(|tls| tls.client_authorities.is_some());
         if is_exposed && !has_certificates && !self.gate.heeds_credentials() {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::{Arg, ArgMatches, Command, FromArgMatches};
 use clap_complete::Shell;
+use liftbridge_types::internal_streams::is_bookkeeping;
 
 use crate::arguments::ConnectionArguments;
 use crate::credentials::MissingPassword;
@@ -73,7 +74,7 @@ pub(super) async fn fitting(program: Program, before: &[String], current: &str) 
 /// Other users choose the names, and bash inserts them unquoted. So a name must not be code or an option.
 fn is_offered(name: &str, current: &str) -> bool {
     let is_plain = !name.starts_with('-') && name.chars().all(|it| it.is_alphanumeric() || "._-/:".contains(it));
-    let is_hidden = name.starts_with("__") && current.is_empty();
+    let is_hidden = is_bookkeeping(name) && current.is_empty();
     is_plain && !is_hidden && name.starts_with(current)
 }
 

@@ -203,11 +203,11 @@ def test_reset_and_delete_a_group(user, site, kind):
 
 def test_see_offsets_counts_and_sizes_of_partitions(user, site):
     user.fill("Find a stream", "steps")
-    user.sees_column("Streams", "Messages", ["120"])
+    user.sees_column("Streams", "Messages, at most", ["120"])
     user.sees_column("Streams", "Retention", ["7d"])
     user.open("steps")
     user.tab("Partitions")
-    user.sees_column("Partitions", "Messages", ["40"] * 3)
+    user.sees_column("Partitions", "Messages, at most", ["40"] * 3)
     user.sees_column("Partitions", "End", ["40"] * 3)
     user.sees_column("Partitions", "Size", [re.compile(r"^[1-9].* (B|KiB)$")] * 3)
     user.sees_column(

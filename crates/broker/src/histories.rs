@@ -44,6 +44,15 @@ pub(crate) struct MeasuredLags {
     pub(crate) is_partial: bool,
 }
 
+impl MeasuredLags {
+    /// What the metrics show. A gauge cannot be unknown, so a position beyond the end counts as missing.
+    pub(crate) fn known(&self) -> Self {
+        let lags = Vec::from_iter(self.lags.iter().filter(|lag| !lag.is_beyond_end).cloned());
+        let is_partial = self.is_partial || lags.len() < self.lags.len();
+        Self { lags, kafka_groups: Vec::new(), is_partial }
+    }
+}
+
 /// The rates of the last minutes.
 #[derive(Debug, Default)]
 pub(crate) struct TrafficHistory {

@@ -31,7 +31,7 @@ use crate::link_service::LinkService;
 use crate::mqtt_connections::MqttConnections;
 use crate::peers::calls::{AskCommitted, Committed, OldestMessage, OldestTimes, ReadPosition};
 use crate::queue_state::ActiveQueues;
-use crate::reports::{CommittedOffsets, CommittedRanges, ShownSetting};
+use crate::reports::{CertificateTroubles, CommittedOffsets, CommittedRanges, ShownSetting};
 use crate::streams::{LateRelay, LocalReplicas, Purpose};
 
 /// How long the lag of groups waits for the newest messages of its partitions, and how many it looks for at a time.
@@ -101,6 +101,8 @@ pub(crate) struct Node {
     pub(crate) compacted_archives: CompactedArchives,
     /// The settings for its reports; unset in tests and in the simulator.
     pub(crate) settings: OnceLock<Box<dyn Fn() -> Vec<ShownSetting> + Send + Sync>>,
+    /// Checks the certificates in use; unset in tests and in the simulator.
+    pub(crate) certificates: OnceLock<Box<dyn Fn() -> CertificateTroubles + Send + Sync>>,
     pub(crate) shared_tables: Arc<SharedTables>,
     /// Whether this run of the server has founded its cluster.
     pub(crate) has_founded: bool,
@@ -137,15 +139,22 @@ impl Node {
 
     /// How many messages wait for a reader whose next message is at `position`. Without a position, all of them do.
     /// Metrics, HTTP, the command line and the previews of moves all count here.
+    ///
+    /// `None` if the position is beyond the end. The log has then lost messages that the reader had passed, and new
+    /// ones take their offsets. A lag of 0 would hide the very reader that is about to skip them.
     pub(crate) fn lag(
         &self,
         stream: &str,
         partition: PartitionId,
         log: &CommittedOffsets,
         position: Option<Offset>,
-    ) -> u64 {
-        let next = position.unwrap_or_default().max(log.start).min(log.message_end);
-        self.messages_in(stream, partition, log, &(next..log.message_end))
+    ) -> Option<u64> {
+        let position = position.unwrap_or_default();
+        if log.ends_before(position) {
+            return None;
+        }
+        let next = position.max(log.start).min(log.message_end);
+        Some(self.messages_in(stream, partition, log, &(next..log.message_end)))
     }
 
     /// Shows the memory for members of groups to operators.

@@ -66,6 +66,8 @@ pub struct ServerReport {
     pub disk_size_bytes: Option<u64>,
     /// What is wrong with its storage, one line each. No line names a stream.
     pub troubles: Vec<String>,
+    /// How these troubles keep clients from working. Empty for an older release.
+    pub outages: Vec<String>,
     /// Its setting `schemas.registry`. Empty for a release without schemas.
     pub schema_registry: String,
     /// Its traffic, one entry for each [`RATE_INTERVAL`], oldest first.
@@ -90,6 +92,17 @@ pub struct ServerReport {
     pub sizes: ReplicaSizes,
     /// What it sends to the replicas that moves add.
     pub move_traffic: MoveTraffic,
+    /// Its offline replicas of partitions that move, each with the reason.
+    pub offline: BTreeMap<(StreamId, PartitionId), String>,
+}
+
+/// What is wrong with the certificates that a server uses. Only the program around the broker knows them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CertificateTroubles {
+    /// One line for each certificate. A warning begins with [`WARNING_PREFIX`](crate::WARNING_PREFIX).
+    pub lines: Vec<String>,
+    /// Whether clients refuse the server's certificate.
+    pub is_refused_by_clients: bool,
 }
 
 /// The bytes in logs on one server. A log that is not open has no entry.
@@ -225,6 +238,11 @@ impl CommittedOffsets {
         start > self.decided_end
     }
 
+    /// Whether a position is beyond the end. The start can be ahead of the high watermark while a log begins anew.
+    pub(crate) fn ends_before(&self, position: Offset) -> bool {
+        position > self.high_watermark.max(self.start)
+    }
+
     /// Whether no message waits for a reader at this position.
     pub(crate) fn is_end(&self, position: Offset) -> bool {
         position.max(self.start) >= self.message_end
@@ -268,11 +286,18 @@ pub struct GroupLag {
     /// The offsets behind the position that are known to have no message: takeovers have skipped them, or they are the
     /// markers before an open transaction.
     pub skipped: u64,
+    /// Whether the position is beyond the end of the partition. An older release does not tell.
+    pub is_beyond_end: bool,
 }
 
 impl GroupLag {
-    /// The number of messages that wait for the group.
-    pub fn messages(&self) -> u64 {
+    /// The number of messages that wait for the group. `None` if its position is beyond the end.
+    pub fn known_messages(&self) -> Option<u64> {
+        (!self.is_beyond_end).then(|| self.messages())
+    }
+
+    /// The same for a lag that is known.
+    pub(crate) fn messages(&self) -> u64 {
         self.end.since(self.position.unwrap_or_default().max(self.start)).saturating_sub(self.skipped)
     }
 

@@ -6,7 +6,10 @@ use liftbridge_client::{Client, ConsumerError, ConsumerEvent, ConsumerOptions, P
 use liftbridge_tests::admin::admin;
 use liftbridge_tests::api::{connect, create, publish_values};
 use liftbridge_tests::server::{Options, Server, within};
+use serde_json::json;
 use tempfile::TempDir;
+
+use crate::http::client::get;
 
 /// The output of a command, its columns one space apart.
 async fn run(server: &Server, line: &str) -> String {
@@ -161,9 +164,25 @@ async fn a_group_whose_messages_were_lost_goes_on_with_those_that_came_since() {
     let lag = "groups lag billing --stream orders";
     let lag_is = |row: &str| format!("STREAM PARTITION POSITION END LAG CONSUMER\norders 0 {row} -");
     assert_eq!(run(&server, lag).await, lag_is("3 2 beyond-end"));
+    assert_lag_is_unknown_over_http(&server).await;
     assert_eq!(consume(&server, 1).await, ["d"]);
     assert_eq!(run(&server, lag).await, lag_is("1 2 1"));
     assert_eq!(consume(&server, 1).await, ["e"]);
+}
+
+async fn assert_lag_is_unknown_over_http(server: &Server) {
+    let fetch = async |path| get(server, path).send().await.json(200);
+    let group = fetch("/v1/groups/billing").await;
+    for row in [&group, &group["partitions"][0], &fetch("/v1/groups").await["groups"][0]] {
+        assert_eq!(json!([row["lag"], row["beyond_end"], row["lag_time_unknown"]]), json!([null, true, true]), "{row}");
+    }
+    for (path, rows) in [("/v1/streams/orders", "groups"), ("/v1/streams?find=orders", "streams")] {
+        let answer = fetch(path).await;
+        assert_eq!(answer[rows][0].get("lag"), Some(&json!(null)), "{answer}");
+        assert!(answer["missing"].to_string().contains("beyond the end"), "{answer}");
+    }
+    assert!(!server.http_get("/metrics").await.1.contains("liftbridge_consumer_group_lag{"));
+    assert!(server.metric("liftbridge_consumer_group_lag_partial").await > 0.0);
 }
 
 /// Nothing that happens to a partition keeps a consumer from reading on.

@@ -1,6 +1,7 @@
 //! Transactions with the Rust client and the command line.
 
 mod commands;
+mod figures;
 mod jobs;
 mod outcomes;
 

@@ -105,7 +105,7 @@ impl AdminCalls<'_> {
         }
         let lags = positions.into_iter().filter_map(|position| {
             let history = histories.partitions.get(&position.key())?;
-            let offsets = backlogs.logs.get(&position.key()).copied().unwrap_or_default();
+            let answered = backlogs.logs.get(&position.key()).copied();
             let times = backlogs.times_at(position.to_read());
             let Position { group, is_kafka, stream, partition, next } = position;
             let stream = stream.name.clone();
@@ -115,11 +115,12 @@ impl AdminCalls<'_> {
                 OldestTimes::NoMessage => Duration::ZERO,
                 OldestTimes::Unknown => history.age_of(next.unwrap_or_default(), now),
             };
-            let is_age_unknown = times == OldestTimes::Unknown;
-            // If the leader has not answered, the history has its last known ends.
-            let log = CommittedOffsets { start, message_end: end, ..offsets };
+            // If the leader has not answered, the history has its last known ends. The log may have grown since.
+            let last_known =
+                CommittedOffsets { start, message_end: end, high_watermark: Offset::MAX, ..Default::default() };
+            let log = answered.unwrap_or(last_known);
             let lag = self.node.lag(stream.as_str(), partition, &log, next);
-            let skipped = end.since(next.unwrap_or_default().max(start)).saturating_sub(lag);
+            let skipped = end.since(next.unwrap_or_default().max(start)).saturating_sub(lag.unwrap_or(0));
             Some(GroupLag {
                 group,
                 is_kafka,
@@ -129,8 +130,9 @@ impl AdminCalls<'_> {
                 start,
                 end,
                 behind_for,
-                is_age_unknown,
+                is_age_unknown: times == OldestTimes::Unknown || lag.is_none(),
                 skipped,
+                is_beyond_end: lag.is_none(),
             })
         });
         *self.node.histories.lags.lock() = Arc::new(MeasuredLags { lags: lags.collect(), kafka_groups, is_partial });

@@ -14,7 +14,7 @@ use liftbridge_types::{GroupId, LogPosition, Offset, PartitionId};
 use crate::broker::AdminCalls;
 use crate::errors::SeekError;
 use crate::peers::calls::AskReport;
-use crate::read::{CurrentPositions, PartitionMove, SeekMode, chosen_partitions};
+use crate::read::{CurrentPositions, PartitionMove, ReaderKind, Seek, SeekMode, chosen_partitions};
 use crate::reports::{GroupName, KeptGroup, ReportTopic};
 
 /// The most partitions of one move.
@@ -74,9 +74,7 @@ impl AdminCalls<'_> {
         let partitions = Vec::from_iter(led.map(|(id, _)| id));
         let logs = reading.committed_offsets(agreed.id, &partitions).await;
         let lags = logs.into_iter().map(|(partition, log)| {
-            let position = position_in(partition);
-            let is_in_log = position.is_none_or(|position| position <= log.high_watermark);
-            let messages = is_in_log.then(|| self.node.lag(stream, partition, &log, position));
+            let messages = self.node.lag(stream, partition, &log, position_in(partition));
             PartitionLag { partition, end: log.message_end, messages }
         });
         Ok(lags.collect())
@@ -104,6 +102,7 @@ impl AdminCalls<'_> {
         if member_count > 0 {
             return Err(SeekError::HasMembers(member_count));
         }
+        let seek = Seek { reader: ReaderKind::Group, to: request.to, mode: request.mode };
         let mut moves = Vec::new();
         for name in &request.streams {
             let stream = self.broker.reading().stream_named(name).await?;
@@ -112,7 +111,7 @@ impl AdminCalls<'_> {
                 return Err(SeekError::Invalid(format!("one move has at most {PARTITIONS_MAX} partitions")));
             }
             let current = positions_in(&group, name, partitions);
-            moves.extend(self.broker.reading().plan_moves(&stream, &current, request.to, request.mode).await?);
+            moves.extend(self.broker.reading().plan_moves(&stream, &current, seek).await?);
         }
         Ok(moves)
     }

@@ -48,7 +48,7 @@ impl AdminCalls<'_> {
             replicas.show_streams(&agreed);
             let measured = Arc::clone(&self.node.histories.lags.lock());
             replicas.show_groups(&measured.kafka_groups);
-            show_lags(&measured);
+            show_lags(&measured.known());
             let loads = Arc::clone(&self.node.queues.measured.lock());
             super::queue_metrics::show_queues(&loads);
             super::queue_metrics::show_stuck_copies(&self.node.queues);
@@ -70,6 +70,9 @@ impl LocalReplicas {
         let mut troubles = NodeTroubles { is_controller, is_disk_full, ..NodeTroubles::default() };
         for stream in agreed {
             self.add_troubles(stream, &mut troubles);
+        }
+        if is_controller {
+            troubles.broken_links = self.member.metadata.state().brokers().broken_links().len() as u64;
         }
         let in_trouble = self.replicas_in_trouble();
         troubles.offline = in_trouble.offline.len() as u64;
@@ -103,6 +106,7 @@ impl LocalReplicas {
             troubles.leaderless += u64::from(trouble.is_leaderless && troubles.is_controller);
             troubles.under_replicated += u64::from(trouble.is_under_replicated && is_led_here);
             troubles.at_minimum += u64::from(trouble.is_at_minimum && is_led_here);
+            troubles.below_minimum += u64::from(trouble.is_below_minimum && is_led_here);
         }
     }
 

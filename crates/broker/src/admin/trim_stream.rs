@@ -4,12 +4,11 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use liftbridge_auth::Authorized;
 use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{Command, PartitionName, Rejection, TrimPartition};
-use liftbridge_types::LogPosition;
 
 use super::trim_partition::is_trimmed_only_by_link;
 use crate::broker::AdminCalls;
 use crate::errors::{SeekError, TrimStreamError};
-use crate::read::{PartitionMove, SeekMode, chosen_partitions};
+use crate::read::{PartitionMove, ReaderKind, Seek, SeekMode, chosen_partitions};
 use crate::requests::TrimStream;
 
 /// How many partitions wait for the metadata at once.
@@ -32,15 +31,11 @@ impl AdminCalls<'_> {
             return Err(TrimStreamError::Mirror);
         }
         let partitions = chosen_partitions(&stream, partition)?.into_iter().map(|id| (id, None)).collect();
-        let mut moves = self.broker.reading().plan_moves(&stream, &partitions, before, SeekMode::Apply).await?;
+        let seek = Seek { reader: ReaderKind::LogStart, to: before, mode: SeekMode::Apply };
+        let mut moves = self.broker.reading().plan_moves(&stream, &partitions, seek).await?;
         let mut trims = Vec::new();
         for planned in &mut moves {
             planned.from = Some(planned.log.start);
-            // A time removes all that is older, aborted messages too. The end spares the markers after the newest
-            // message, so that a Kafka group that has read everything stays inside of the log.
-            if let LogPosition::Time(_) = before {
-                planned.to = planned.to_among_aborted;
-            }
             if planned.log.splits_transaction_at(planned.to) {
                 return Err(TrimStreamError::NotDecided { partition: planned.partition });
             }

@@ -46,7 +46,7 @@ impl MqttCalls<'_> {
         let lag_at = |(key, position): (&PartitionKey, &u64)| {
             let ids @ (stream, partition) = ids_of(key);
             let Some(stream) = self.node.replicas.streams.get_by_id(stream) else { return Some(0) };
-            Some(self.node.lag(stream.name.as_str(), partition, logs.get(&ids)?, Some(Offset::new(*position))))
+            self.node.lag(stream.name.as_str(), partition, logs.get(&ids)?, Some(Offset::new(*position)))
         };
         for session in list.sessions.iter_mut().filter(|session| !session.positions.is_empty()) {
             session.lag = session.positions.iter().map(lag_at).sum();

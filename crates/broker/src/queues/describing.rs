@@ -29,6 +29,8 @@ pub struct DescribedQueue {
     pub queue: Arc<Queue>,
     /// The names of its workers. A name is there as often as workers have it.
     pub workers: Vec<String>,
+    /// Whether there may be more workers, because the leader of a partition has not answered.
+    pub lacks_workers: bool,
     /// By stream name.
     pub partitions: Vec<QueuePartition>,
     /// Why it does not go on, or why the numbers may be old.
@@ -43,12 +45,14 @@ pub struct QueuePartition {
     /// The state. It counts the messages as missed that retention has removed before they were delivered.
     pub progress: Progress,
     /// The offsets that were never delivered, without the delayed messages that the queue has found and that are not
-    /// due. `None` if the leader has not answered.
+    /// due. `None` if the leader has not answered, or the queue is beyond the end.
     pub backlog: Option<u64>,
     /// For how long the oldest message of the backlog has been due. Zero without a backlog. `None` if it is not known.
     pub backlog_age: Option<Duration>,
     /// For how long the oldest pending message has been pending.
     pub pending_for: Duration,
+    /// Whether the leader has answered. Only it knows which messages the workers have.
+    pub is_current: bool,
 }
 
 impl QueueCalls<'_> {
@@ -72,7 +76,14 @@ impl QueueCalls<'_> {
         let gone = queue.streams.keys().filter(|name| self.broker.agreed(name.as_str()).is_none());
         troubles.extend(gone.map(|name| format!("the stream `{name}` does not exist")));
         let partitions = self.described_partitions(&survey, &backlogs);
-        Ok(DescribedQueue { queue, workers: survey.workers(), partitions, troubles: troubles.into_iter().collect() })
+        let troubles = troubles.into_iter().collect();
+        Ok(DescribedQueue {
+            queue,
+            workers: survey.workers(),
+            lacks_workers: survey.lacks_workers(),
+            partitions,
+            troubles,
+        })
     }
 
     /// What each leader of the queue knows.

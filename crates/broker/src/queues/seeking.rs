@@ -8,7 +8,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use liftbridge_auth::Authorized;
 use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::Queue;
-use liftbridge_partition::Classified;
+use liftbridge_partition::{Classified, Isolation};
 use liftbridge_queues::{
     ChangePartition, OriginalMessage, PartitionChange, PartitionChanged, QueueError, StreamPartition,
 };
@@ -19,7 +19,7 @@ use super::worker::COMMIT_TIMEOUT;
 use crate::broker::QueueCalls;
 use crate::errors::SeekError;
 use crate::queue_state::{PartitionReader, QueueInner, QueueTask, Unreadable};
-use crate::read::{CurrentPositions, PartitionMove, SeekMode};
+use crate::read::{CurrentPositions, PartitionMove, ReaderKind, Seek, SeekMode};
 use crate::streams::LocalStream;
 
 /// How many partitions are changed at once.
@@ -60,6 +60,11 @@ impl SeekTo {
     }
 }
 
+/// A move of which only the offsets are needed. They are the same for each isolation, and this one costs no read.
+fn uncounted(to: LogPosition) -> Seek {
+    Seek { reader: ReaderKind::Queue(Isolation::ReadCommitted), to, mode: SeekMode::Apply }
+}
+
 fn refused(error: SeekError) -> QueueError {
     match error {
         SeekError::NoStream(name) => QueueError::NoStream(name),
@@ -78,7 +83,7 @@ impl QueueCalls<'_> {
     ) -> Result<Vec<Offset>, QueueError> {
         let partitions = stream.partitions.iter().map(|partition| (partition.route().partition, None)).collect();
         let position = start.position_at(self.node.replicas.clock.now());
-        let moves = self.plan_moves(stream, &partitions, position, SeekMode::Apply).await?;
+        let moves = self.plan_moves(stream, &partitions, uncounted(position)).await?;
         // A new queue gets the messages of open transactions, because they are committed after it was made.
         Ok(moves
             .iter()
@@ -90,17 +95,11 @@ impl QueueCalls<'_> {
         self,
         stream: &LocalStream,
         current: &CurrentPositions,
-        to: LogPosition,
-        mode: SeekMode,
+        seek: Seek,
     ) -> Result<Vec<PartitionMove>, QueueError> {
         let agreed = self.broker.agreed(stream.name.as_str()).filter(|agreed| agreed.id == stream.id);
         let agreed = agreed.ok_or_else(|| QueueError::NoStream(stream.name.to_string()))?;
-        let mut moves = self.broker.reading().plan_moves(&agreed, current, to, mode).await.map_err(refused)?;
-        for planned in &mut moves {
-            // With `read_uncommitted`, a queue delivers aborted messages too.
-            planned.to = planned.to_among_aborted;
-        }
-        Ok(moves)
+        self.broker.reading().plan_moves(&agreed, current, seek).await.map_err(refused)
     }
 
     /// Plans the move of a queue in one of its streams. `current` has its oldest message that is not done in each of
@@ -112,13 +111,16 @@ impl QueueCalls<'_> {
     pub async fn plan_seek(
         self,
         _request: &Authorized<()>,
+        queue: &Queue,
         stream: &str,
         current: &BTreeMap<PartitionId, Option<Offset>>,
         to: LogPosition,
         mode: SeekMode,
     ) -> Result<Vec<PartitionMove>, QueueError> {
         let local = self.node.replicas.streams.get(stream).ok_or_else(|| QueueError::NoStream(stream.to_owned()))?;
-        self.plan_moves(&local, current, to, mode).await
+        let isolation =
+            if queue.settings().reads_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
+        self.plan_moves(&local, current, Seek { reader: ReaderKind::Queue(isolation), to, mode }).await
     }
 
     /// Moves a queue that has no workers. All partitions are checked before the first one moves.
@@ -144,7 +146,7 @@ impl QueueCalls<'_> {
                 for of_stream in chosen.chunk_by(|one, next| one.stream.id == next.stream.id) {
                     let partitions =
                         of_stream.iter().map(|input| (input.id.stream_partition.partition, None)).collect();
-                    moves.extend(self.plan_moves(&of_stream[0].stream, &partitions, position, SeekMode::Apply).await?);
+                    moves.extend(self.plan_moves(&of_stream[0].stream, &partitions, uncounted(position)).await?);
                 }
                 SeekTo::offsets_of(&moves)
             }

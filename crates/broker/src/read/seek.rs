@@ -32,6 +32,49 @@ pub enum SeekMode {
     DryRun,
 }
 
+/// What is moved. They differ in what they make of the markers and aborted messages at the end of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReaderKind {
+    /// A consumer group. It stops after the newest message that is not aborted, as its own commits do.
+    Group,
+    /// A queue. It passes the markers too.
+    Queue(Isolation),
+    /// The start of the log, which a truncation moves. It passes aborted messages, because some readers get them.
+    LogStart,
+}
+
+impl ReaderKind {
+    fn passes_aborted(self) -> bool {
+        matches!(self, Self::Queue(Isolation::ReadUncommitted) | Self::LogStart)
+    }
+
+    /// Where a move leads for which `position` has named the offset `wanted`. `log` has the ends for this reader.
+    fn target(self, position: LogPosition, wanted: Offset, log: &CommittedOffsets, from: Option<Offset>) -> Offset {
+        let target = match (self, position) {
+            (Self::Group, LogPosition::End | LogPosition::Time(_)) => wanted.min(end_for(log, from)),
+            // The last marker stays, so that a Kafka group that has read everything stays inside of the log.
+            (Self::LogStart, LogPosition::End) => wanted.min(log.message_end),
+            _ => wanted,
+        };
+        // From before the start, Kafka's consumers go where `auto.offset.reset` says. By default that is the end.
+        target.max(log.start)
+    }
+}
+
+/// A move, in each partition that it is planned for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Seek {
+    pub(crate) reader: ReaderKind,
+    pub(crate) to: LogPosition,
+    pub(crate) mode: SeekMode,
+}
+
+impl Seek {
+    fn may_look_up(self, stream: &Stream, partition: PartitionId) -> bool {
+        self.mode == SeekMode::Apply || !lookup_resumes(stream, partition)
+    }
+}
+
 /// The position of a reader in each of the partitions that it is moved in. `None` = it has none there.
 pub(crate) type CurrentPositions = BTreeMap<PartitionId, Option<Offset>>;
 
@@ -52,8 +95,6 @@ pub struct PartitionMove {
     pub skipped: u64,
     /// How many messages a move backward passes.
     pub repeated: u64,
-    /// Like `to`, for a reader that may also get the aborted messages after the newest one.
-    pub(crate) to_among_aborted: Offset,
     /// The ends of the partition when the move was planned.
     pub(crate) log: CommittedOffsets,
 }
@@ -73,7 +114,7 @@ pub(crate) fn chosen_partitions(stream: &Stream, only: Option<u32>) -> Result<Ve
 /// Where a move to the end leads. It never goes back: the reader may have passed the markers and aborted messages after
 /// the newest message. A position beyond the log is from before a loss of messages, and does not count.
 fn end_for(log: &CommittedOffsets, current: Option<Offset>) -> Offset {
-    current.filter(|current| *current <= log.high_watermark).unwrap_or_default().max(log.message_end)
+    current.filter(|current| !log.ends_before(*current)).unwrap_or_default().max(log.message_end)
 }
 
 /// A lookup resumes its partition. If the stream was paused with `resume_all`, it resumes the other ones too.
@@ -116,8 +157,7 @@ impl ReadCalls<'_> {
         self,
         stream: &Stream,
         current: &CurrentPositions,
-        to: LogPosition,
-        mode: SeekMode,
+        seek: Seek,
     ) -> Result<Vec<PartitionMove>, SeekError> {
         let partitions: Vec<PartitionId> = current.keys().copied().collect();
 
@@ -126,7 +166,7 @@ impl ReadCalls<'_> {
         for (&partition, &from) in current {
             let log =
                 logs.get(&partition).ok_or_else(|| SeekError::NoLeader { stream: stream.name.clone(), partition })?;
-            moves.push(self.plan_move(stream, partition, *log, from, to, mode));
+            moves.push(self.plan_move(stream, partition, *log, from, seek));
         }
         stream::iter(moves).buffered(LOOKUPS_AT_ONCE).try_collect().await
     }
@@ -137,11 +177,10 @@ impl ReadCalls<'_> {
         partition: PartitionId,
         mut log: CommittedOffsets,
         from: Option<Offset>,
-        position: LogPosition,
-        mode: SeekMode,
+        seek: Seek,
     ) -> Result<PartitionMove, SeekError> {
         let would_resume = lookup_resumes(stream, partition);
-        let may_look_up = !would_resume || mode == SeekMode::Apply;
+        let may_look_up = seek.may_look_up(stream, partition);
         let may_be_from_older_leader =
             log.high_watermark == log.visible_end && self.broker.check_level(REPAIRS_LEVEL).is_err();
         if may_be_from_older_leader && !would_resume {
@@ -149,7 +188,7 @@ impl ReadCalls<'_> {
         }
 
         let last = log.message_end.previous().unwrap_or_default();
-        let wanted = match position {
+        let wanted = match seek.to {
             LogPosition::Earliest => log.start,
             // The last offsets may have no message, as after a takeover. Only the leader's files can tell.
             LogPosition::Latest if may_look_up => {
@@ -172,14 +211,17 @@ impl ReadCalls<'_> {
             }
             other => return Err(SeekError::Invalid(format!("nothing can be moved to `{other}`"))),
         };
-        // From before the start, Kafka's consumers go where `auto.offset.reset` says. By default that is the end.
-        let to_among_aborted = wanted.max(log.start);
-        let to = match position {
-            LogPosition::End | LogPosition::Time(_) => wanted.min(end_for(&log, from)).max(log.start),
-            _ => to_among_aborted,
+        let passes_newest = wanted.max(from.unwrap_or_default()) > log.message_end;
+        let ends = if passes_newest && seek.reader.passes_aborted() {
+            self.ends_with_aborted(stream, partition, log, seek).await
+        } else {
+            log
         };
-        let lag_before = self.node.lag(stream.name.as_str(), partition, &log, from);
-        let lag_after = self.node.lag(stream.name.as_str(), partition, &log, Some(to));
+        let to = seek.reader.target(seek.to, wanted, &ends, from);
+        // A reader that is beyond the end has passed every message.
+        let lag_at = |position| self.node.lag(stream.name.as_str(), partition, &ends, position).unwrap_or(0);
+        let lag_before = lag_at(from);
+        let lag_after = lag_at(Some(to));
         Ok(PartitionMove {
             stream: stream.name.clone(),
             stream_id: stream.id,
@@ -188,7 +230,6 @@ impl ReadCalls<'_> {
             to,
             skipped: lag_before.saturating_sub(lag_after),
             repeated: lag_after.saturating_sub(lag_before),
-            to_among_aborted,
             log,
         })
     }
@@ -209,6 +250,35 @@ impl ReadCalls<'_> {
             log.message_end = log.high_watermark;
         }
         Ok(())
+    }
+
+    /// The ends of a log for a reader that passes aborted messages too. No index has the newest of them, so the leader
+    /// reads it. If it cannot, each offset may have one.
+    async fn ends_with_aborted(
+        self,
+        stream: &Stream,
+        partition: PartitionId,
+        log: CommittedOffsets,
+        seek: Seek,
+    ) -> CommittedOffsets {
+        let mut message_end = log.high_watermark;
+        if seek.may_look_up(stream, partition) {
+            let newest = Fetch {
+                stream: stream.name.clone(),
+                stream_id: stream.id,
+                partition,
+                start: StartPosition::Latest,
+                isolation: Isolation::ReadUncommitted,
+                goal: FetchGoal::Few(1),
+            };
+            if let Ok(found) = self.fetch(Authorized::internal(newest)).await
+                && found.start < log.high_watermark
+            {
+                let end = found.records.first().map_or(Offset::ZERO, |record| record.offset.next());
+                message_end = end.max(log.message_end).min(log.high_watermark);
+            }
+        }
+        CommittedOffsets { message_end, visible_end: log.decided_end, ..log }
     }
 
     /// Asks the leader where a read would begin, and how far it could go.

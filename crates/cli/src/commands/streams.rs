@@ -22,8 +22,9 @@ use crate::row_limit::RowLimit;
 pub(crate) enum StreamsCommand {
     /// List all streams, with the number of their messages and their bytes on the disks of the leaders.
     ///
-    /// Messages are counted by their offsets, so the count can be too high after compaction or transactions. It is
-    /// unknown while a partition is paused or has no leader, or if the servers do not all answer within 3 seconds.
+    /// Messages are counted by their offsets, so the count includes the markers of transactions, and aborted, expired
+    /// and compacted messages. It is unknown while a partition is paused or has no leader, or if the servers do not all
+    /// answer within 3 seconds.
     List(RowLimit),
     /// Create a stream.
     Create(create::CreateArguments),

@@ -83,6 +83,8 @@ pub struct QueueInfo {
     pub definition: QueueDefinition,
     /// The workers that are connected, or wait in a call.
     pub members: Vec<String>,
+    /// Whether there may be more of them, because the leader of a partition has not answered.
+    pub lacks_members: bool,
     /// Its partitions. Those of a queue with `reports` are the partitions of the reports.
     pub partitions: Vec<QueuePartitionInfo>,
     /// Why it does not go on, or why the numbers may be old.
@@ -409,7 +411,8 @@ fn definition(v1::QueueDefinition { name, streams, settings: texts, owner }: v1:
     QueueDefinition { name, streams, settings, owner }
 }
 
-fn info(v1::DescribedQueue { definition: wire, members, partitions, troubles }: v1::DescribedQueue) -> QueueInfo {
+fn info(described: v1::DescribedQueue) -> QueueInfo {
+    let v1::DescribedQueue { definition: wire, members, lacks_members, partitions, troubles } = described;
     let partition = |it: v1::QueuePartition| QueuePartitionInfo {
         stream: it.stream,
         partition: PartitionId::from_wire(it.partition).unwrap_or_default(),
@@ -429,7 +432,7 @@ fn info(v1::DescribedQueue { definition: wire, members, partitions, troubles }: 
         trouble: Some(it.trouble).filter(|trouble| !trouble.is_empty()),
     };
     let partitions = partitions.into_iter().map(partition).collect();
-    QueueInfo { definition: definition(wire.unwrap_or_default()), members, partitions, troubles }
+    QueueInfo { definition: definition(wire.unwrap_or_default()), members, lacks_members, partitions, troubles }
 }
 
 fn dead_letter(wire: v1::DescribedDeadLetter) -> Option<DeadLetter> {

@@ -32,7 +32,8 @@ struct ListedGroup {
     id: String,
     protocol: &'static str,
     member_count: usize,
-    lag: u64,
+    lag: Option<u64>,
+    beyond_end: bool,
     #[serde(flatten)]
     lag_time: LagTime,
 }
@@ -43,7 +44,8 @@ pub(super) struct DescribedGroup {
     protocol: &'static str,
     /// Only Kafka's groups have one.
     state: Option<String>,
-    lag: u64,
+    lag: Option<u64>,
+    beyond_end: bool,
     #[serde(flatten)]
     lag_time: LagTime,
     streams: BTreeSet<String>,
@@ -73,7 +75,8 @@ struct PartitionRow {
     partition: u32,
     position: Option<u64>,
     end: u64,
-    lag: u64,
+    lag: Option<u64>,
+    beyond_end: bool,
     #[serde(flatten)]
     lag_time: LagTime,
     member: Option<String>,
@@ -103,7 +106,8 @@ pub(super) async fn list(Caller { broker, gate }: &Caller, mut parameters: Param
         id: group.id.to_owned(),
         protocol: group.protocol,
         member_count: member_counts.get(group).copied().unwrap_or(0),
-        lag: lag.messages,
+        lag: lag.messages(),
+        beyond_end: lag.is_beyond_end,
         lag_time: lag.time,
     });
     Ok(GroupList { count: lags.len(), groups, missing: survey.missing })
@@ -211,7 +215,8 @@ pub(super) async fn describe(caller: &Caller, id: &str, mut parameters: Paramete
         partition: lag.partition.get(),
         position: lag.position.map(Offset::get),
         end: lag.end.get(),
-        lag: lag.messages(),
+        lag: lag.known_messages(),
+        beyond_end: lag.is_beyond_end,
         lag_time: LagTime::of_group(lag),
         member: readers.get(&(lag.stream.as_str(), lag.partition.to_wire())).copied().cloned(),
     });
@@ -225,7 +230,8 @@ pub(super) async fn describe(caller: &Caller, id: &str, mut parameters: Paramete
         id: id.to_owned(),
         protocol: group.protocol(),
         state: group.state.clone(),
-        lag: total.messages,
+        lag: total.messages(),
+        beyond_end: total.is_beyond_end,
         lag_time: total.time,
         streams: lags.iter().map(|lag| lag.stream.to_string()).collect(),
         member_count: group.members.len(),

@@ -116,14 +116,16 @@ impl Figures {
         let partitions = Vec::from_iter(partitions);
         let each = || partitions.iter().copied();
         let sum = |count: fn(&QueuePartition) -> u64| Some(each().map(count).fold(0, u64::saturating_add));
+        // Delivering writes nothing, so the stored state lacks the messages that workers have.
+        let is_current = each().all(|partition| partition.is_current);
         Self {
             backlog: each().try_fold(0, |total: u64, it| Some(total.saturating_add(it.backlog?))),
             backlog_seconds: each().try_fold(0, |oldest: u64, it| Some(oldest.max(it.backlog_age?.as_secs()))),
             delayed: sum(|it| it.progress.delayed),
             blocked: sum(|it| it.progress.blocked),
-            open: sum(|it| it.progress.pending_count()),
-            open_seconds: Some(each().map(|it| it.pending_for.as_secs()).max().unwrap_or(0)),
-            given: sum(|it| it.progress.in_flight),
+            open: sum(|it| it.progress.pending_count()).filter(|_| is_current),
+            open_seconds: is_current.then(|| each().map(|it| it.pending_for.as_secs()).max().unwrap_or(0)),
+            given: sum(|it| it.progress.in_flight).filter(|_| is_current),
             waiting: sum(|it| it.progress.waiting),
             leaving: sum(|it| it.progress.dead_lettering),
             acked: sum(|it| it.progress.head.totals.acked),
@@ -158,7 +160,7 @@ impl Summary {
             Some(format!("{}/{}: {trouble}", partition.stream, number_of(partition)))
         }));
         Self {
-            member_count: Some(described.workers.len()),
+            member_count: (!described.lacks_workers).then_some(described.workers.len()),
             figures: Figures::of(&described.partitions),
             troubles: described.troubles.iter().cloned().chain(of_partitions).take(TROUBLES_MAX).collect(),
             ..Self::without_figures(&described.queue)

@@ -96,6 +96,10 @@ pub(super) async fn describe(
     let reported = details().flat_map(|of_server| &of_server.partitions);
     let uses = BTreeMap::from_iter(reported.map(|used| (used.partition, used.clone())));
     survey.note_uncounted(stream.partitions.len().saturating_sub(uses.len()));
+    let groups = groups(&survey, caller, name);
+    if groups.iter().any(|group| group.lag.is_none()) {
+        survey.note_group_beyond_end();
+    }
     if queues.iter().any(|queue| queue.lag.is_none()) {
         survey.note_unmeasured_queues();
     }
@@ -120,7 +124,7 @@ pub(super) async fn describe(
         copy: agreed.overrides.topic_configs.is_mirror(),
         partition_count: stream.partitions.len(),
         partitions: page.rows(&stream.partitions, |partition| partition_row(partition, uses.get(&partition.id))),
-        groups: groups(&survey, caller, name).into_iter().chain(queues).collect(),
+        groups: groups.into_iter().chain(queues).collect(),
         settings: settings.into_iter().map(SettingRow::from).collect(),
         allowed: allowed(caller, Kind::Stream, name),
         missing: survey.missing,
@@ -161,10 +165,11 @@ fn groups(survey: &Survey, caller: &Caller, stream: &str) -> Vec<ReaderRow> {
     let mut rows = Vec::from_iter(totals.into_iter().map(|(group, lag)| ReaderRow {
         id: group.id.to_owned(),
         protocol: group.protocol,
-        lag: Some(lag.messages),
+        lag: lag.messages(),
         lag_time: lag.time,
     }));
-    rows.sort_by_key(|row| Reverse(row.lag));
+    // A group that is beyond the end needs attention first.
+    rows.sort_by_key(|row| Reverse(row.lag.unwrap_or(u64::MAX)));
     rows.truncate(GROUPS_MAX);
     rows
 }

@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 use liftbridge_auth::{Action, Authorized, Resource};
 use liftbridge_broker::{Broker, GroupLag, ReportTopic, StreamDescription, StreamSize, named_streams};
 use liftbridge_gate::Need;
+use liftbridge_types::internal_streams::is_bookkeeping;
 use liftbridge_types::{DescribedSetting, StreamSetting};
 use serde::Serialize;
 
@@ -48,6 +49,18 @@ struct Figures {
     group_count: usize,
     /// The worst lag of a group. `None` if the stream has no group whose lag is known.
     lag: Option<u64>,
+    /// Whether the lag of one of its groups is unknown.
+    #[serde(skip)]
+    lacks_lag: bool,
+}
+
+impl Figures {
+    fn add_group(&mut self, lag: Option<u64>) {
+        self.group_count += 1;
+        self.lacks_lag |= lag.is_none();
+        // Any other lag is a lower bound, but 0 would say that all groups are up to date.
+        self.lag = self.lag.max(lag).filter(|worst| *worst > 0 || !self.lacks_lag);
+    }
 }
 
 /// A stream while the list is sorted.
@@ -93,9 +106,7 @@ pub(super) async fn list(caller: &Caller, mut parameters: Parameters) -> Result<
     let mut streams = broker.admin().describe_all_streams(&question);
     streams.retain(|stream| {
         let name = stream.name.as_str();
-        is_found(name, &find)
-            && (wants_internal || !name.starts_with("__"))
-            && gate.sees_figures(Resource::stream(name))
+        is_found(name, &find) && (wants_internal || !is_bookkeeping(name)) && gate.sees_figures(Resource::stream(name))
     });
     let partitions = streams.iter().flat_map(|stream| &stream.partitions);
     survey.note_uncounted(partitions.filter(|partition| partition.leader.is_none() && !partition.paused).count());
@@ -118,6 +129,9 @@ pub(super) async fn list(caller: &Caller, mut parameters: Parameters) -> Result<
         }
     }
     let mut rows = page.rows(rows, |row| row);
+    if survey.lags(gate).any(|lag| lag.is_beyond_end) {
+        survey.note_group_beyond_end();
+    }
     // Each queue has to be asked, so the other orders ask only those of the page.
     if !matches!(order, Order::Lag) {
         add_queues(caller, &mut rows, &mut survey).await?;
@@ -140,8 +154,7 @@ async fn add_queues(caller: &Caller, rows: &mut [Row<'_>], survey: &mut Survey) 
         for stream in named_streams(queue) {
             let Some(figures) = by_stream.get_mut(stream) else { continue };
             let lag = described.figures(queue, stream).lag();
-            figures.group_count += 1;
-            figures.lag = figures.lag.max(lag);
+            figures.add_group(lag);
             lacks_lags |= lag.is_none();
         }
     }
@@ -165,10 +178,10 @@ fn figures_by_stream<'a>(survey: &'a Survey, caller: &'a Caller) -> HashMap<&'a 
         lags.entry(lag.stream.as_str()).or_default().push(lag);
     }
     for (stream, lags) in lags {
-        let groups = TotalLag::by_group(lags);
         let figures = by_stream.entry(stream).or_default();
-        figures.group_count = groups.len();
-        figures.lag = groups.values().map(|lag| lag.messages).max();
+        for total in TotalLag::by_group(lags).values() {
+            figures.add_group(total.messages());
+        }
     }
     by_stream
 }

@@ -26,7 +26,9 @@ pub(super) struct GroupKey<'a> {
 /// The lag of a group in several partitions.
 #[derive(Clone, Copy, Default)]
 pub(super) struct TotalLag {
-    pub(super) messages: u64,
+    known_messages: u64,
+    /// Whether its position is beyond the end of one of them.
+    pub(super) is_beyond_end: bool,
     pub(super) time: LagTime,
 }
 
@@ -77,6 +79,11 @@ impl Survey {
         }
     }
 
+    /// Notes that the lag of a group is not known.
+    pub(super) fn note_group_beyond_end(&mut self) {
+        self.missing.push("The lag of a group is unknown: its position is beyond the end of a partition.".to_owned());
+    }
+
     /// Notes that the lag of a queue is not known.
     pub(super) fn note_unmeasured_queues(&mut self) {
         self.missing.push("The lags of some queues are missing: the list of queues says why.".to_owned());
@@ -96,8 +103,14 @@ impl Survey {
 }
 
 impl TotalLag {
+    /// `None` if the lag in one partition is unknown.
+    pub(super) fn messages(&self) -> Option<u64> {
+        (!self.is_beyond_end).then_some(self.known_messages)
+    }
+
     pub(super) fn add(&mut self, lag: &GroupLag) {
-        self.messages = self.messages.saturating_add(lag.messages());
+        self.known_messages = self.known_messages.saturating_add(lag.known_messages().unwrap_or(0));
+        self.is_beyond_end |= lag.is_beyond_end;
         self.time.lag_seconds = self.time.lag_seconds.max(lag.behind_for.as_secs());
         self.time.lag_time_unknown |= lag.is_age_unknown;
     }

@@ -31,8 +31,8 @@ pub(super) async fn move_queue(call: &Call<'_>, request: MoveRequest) -> Result<
     }
 
     let question = caller.ask(Need::on(Action::Subscribe, &request.stream))?;
-    let moves =
-        broker.queues().plan_seek(&question, &request.stream, &current, request.position()?, request.mode()).await?;
+    let to = request.position()?;
+    let moves = broker.queues().plan_seek(&question, &queue, &request.stream, &current, to, request.mode()).await?;
     if request.mode() == SeekMode::Apply {
         let to = SeekTo::Offsets(SeekTo::offsets_of(&moves));
         caller.seek_queue(broker, SeekQueue { queue, stream: Some(request.stream), partition: None, to }).await?;

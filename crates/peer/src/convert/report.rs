@@ -150,6 +150,7 @@ pub(crate) fn wire_report(report: ServerReport) -> v1::ServerReport {
     };
     let setting = |ShownSetting { name, value, source }| v1::ShownSetting { name, value, source };
     let replica_size = |(partition, bytes)| v1::ReportedSize { partition: Some(wire_asked(partition)), bytes };
+    let offline = |(partition, reason)| v1::ReportedOffline { partition: Some(wire_asked(partition)), reason };
     v1::ServerReport {
         release: report.release,
         revision: report.revision,
@@ -159,6 +160,8 @@ pub(crate) fn wire_report(report: ServerReport) -> v1::ServerReport {
         disk_free_bytes: report.disk_free_bytes,
         disk_size_bytes: report.disk_size_bytes,
         troubles: report.troubles,
+        outages: report.outages,
+        offline: report.offline.into_iter().map(offline).collect(),
         rates: report.rates.into_iter().map(rates).collect(),
         raft: report.raft.map(|RaftProgress { term, last_index, committed }| v1::RaftProgress {
             term,
@@ -199,6 +202,8 @@ pub(crate) fn report(wire: v1::ServerReport) -> ServerReport {
         disk_free_bytes: wire.disk_free_bytes,
         disk_size_bytes: wire.disk_size_bytes,
         troubles: wire.troubles,
+        outages: wire.outages,
+        offline: wire.offline.into_iter().filter_map(|it| Some((asked(it.partition?)?, it.reason))).collect(),
         rates: wire.rates.into_iter().map(rates).collect(),
         raft: wire.raft.map(|v1::RaftProgress { term, last_index, committed }| RaftProgress {
             term,
@@ -249,6 +254,7 @@ fn wire_lag(lag: GroupLag) -> v1::ReportedLag {
         behind_seconds: lag.behind_for.as_secs(),
         skipped: lag.skipped,
         is_age_unknown: lag.is_age_unknown,
+        is_beyond_end: lag.is_beyond_end,
     }
 }
 
@@ -264,6 +270,7 @@ fn lag(wire: v1::ReportedLag) -> Option<GroupLag> {
         behind_for: Duration::from_secs(wire.behind_seconds),
         skipped: wire.skipped,
         is_age_unknown: wire.is_age_unknown,
+        is_beyond_end: wire.is_beyond_end,
     })
 }
 

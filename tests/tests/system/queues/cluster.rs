@@ -144,3 +144,25 @@ async fn the_commands_work_on_any_server() {
     assert!(run(b, "queues replay billing --yes").await.contains("again: 1"));
     assert_eq!(run(a, "queues work billing --count 1 --exec cat").await, "4");
 }
+
+#[tokio::test]
+async fn the_number_of_workers_is_unknown_while_their_leader_does_not_answer() {
+    let mut cluster = Cluster::start(3, &Options::default()).await;
+    let first = cluster.members[0].id.clone();
+    run(cluster.members[0].running(), "streams create --name orders --replication-factor 1").await;
+    run(cluster.members[0].running(), "queues create billing --streams orders").await;
+    let leader = cluster.until("a leader", &first, "orders", |partition| !partition.leader.is_empty()).await.leader;
+    let client = client_of(cluster.other_than(&leader)).await;
+    until(&client, "billing", is_done).await;
+    assert!(!client.describe_queue("billing").await.unwrap().lacks_members);
+
+    cluster.member(&leader).kill().await;
+    until(&client, "billing", |partition| partition.backlog.is_none()).await;
+    let other = cluster.other_than(&leader);
+    let queue = crate::http::client::get(other, "/v1/queues/billing").send().await.json(200);
+    for figure in ["member_count", "given", "open"] {
+        assert_eq!(queue.get(figure), Some(&serde_json::Value::Null), "{queue}");
+    }
+    let described = run(other, "queues describe billing").await;
+    assert!(described.lines().any(|line| line.starts_with("members") && line.ends_with("unknown")), "{described}");
+}

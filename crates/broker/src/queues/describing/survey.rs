@@ -116,10 +116,19 @@ impl QueueSurvey {
         counts.into_iter().flat_map(|(name, count)| std::iter::repeat_n(name.clone(), count)).collect()
     }
 
+    /// Whether there may be more workers than [`Self::workers`] names.
+    pub(super) fn lacks_workers(&self) -> bool {
+        !self.queue.settings().reports && !self.partitions.iter().all(|input| self.has_answer_about(input))
+    }
+
     /// `None` if a leader has not answered, or the queue takes no workers.
     pub(super) fn worker_count(&self) -> Option<u64> {
-        let has_all_answers = !self.answers.is_empty() && self.answers.values().all(Result::is_ok);
-        (has_all_answers && !self.queue.settings().reports).then(|| self.workers().len() as u64)
+        let takes_workers = !self.partitions.is_empty() && !self.queue.settings().reports;
+        (takes_workers && !self.lacks_workers()).then(|| self.workers().len() as u64)
+    }
+
+    fn has_answer_about(&self, input: &InputPartition) -> bool {
+        input.partition.leader().is_some_and(|leader| self.has_answer_of(&leader))
     }
 
     pub(super) fn has_answer_of(&self, leader: &BrokerId) -> bool {
@@ -143,6 +152,10 @@ impl QueueSurvey {
 
     /// Why the log keeps the queue from going on, whether a worker has tried it or not.
     fn log_trouble(&self, progress: &Progress, log: &CommittedOffsets, backlogs: &Backlogs) -> Option<String> {
+        let next = progress.head.next_offset;
+        if log.ends_before(next) {
+            return Some(format!("its position {next} is beyond the end of the partition, {}", log.high_watermark));
+        }
         let unreadable =
             positions_of(progress).iter().find_map(|position| backlogs.oldest.get(position)?.trouble.clone());
         if unreadable.is_none() && self.waits_for_transaction(progress, log) {
@@ -233,14 +246,15 @@ impl QueueCalls<'_> {
             let mut backlog = None;
             if let Some(log) = backlogs.logs.get(&head.key()) {
                 let unread = self.node.lag(stream.as_str(), head.partition, log, Some(head.offset));
-                backlog = Some(unread + progress.due + progress.blocked);
+                backlog = unread.map(|unread| unread + progress.due + progress.blocked);
                 if progress.trouble.is_none() {
                     progress.trouble = survey.log_trouble(&progress, log, backlogs);
                 }
                 progress.head.totals.missed += log.start.since(head.offset);
                 progress.oldest = progress.oldest.max(log.start);
             }
-            described.push(QueuePartition { stream, progress, backlog, backlog_age, pending_for });
+            let is_current = survey.has_answer_about(input);
+            described.push(QueuePartition { stream, progress, backlog, backlog_age, pending_for, is_current });
         }
         described
     }
@@ -263,7 +277,11 @@ fn positions_of(progress: &Progress) -> Vec<ReadPosition> {
 
 /// The backlog has three parts: unread messages, blocked ones, and delayed ones that are due. The oldest counts.
 fn backlog_age(progress: &Progress, backlogs: &Backlogs, now: Timestamp) -> Option<Duration> {
-    let unread = match backlogs.times_at(position(progress, progress.head.next_offset)) {
+    let head = position(progress, progress.head.next_offset);
+    if backlogs.logs.get(&head.key()).is_some_and(|log| log.ends_before(head.offset)) {
+        return None;
+    }
+    let unread = match backlogs.times_at(head) {
         OldestTimes::Known(times) => now.since(times.earliest_due_at?),
         OldestTimes::NoMessage => Duration::ZERO,
         OldestTimes::Unknown => return None,

@@ -43,6 +43,7 @@ struct QueueView {
     #[serde(flatten)]
     definition: DefinitionView,
     members: Vec<String>,
+    lacks_members: bool,
     partitions: Vec<PartitionView>,
     troubles: Vec<String>,
 }
@@ -111,20 +112,22 @@ pub(super) fn list(queues: &[QueueDefinition], output: &mut Output) -> Result<()
 }
 
 pub(super) fn describe(info: QueueInfo, output: &mut Output) -> Result<(), Failure> {
-    let QueueInfo { definition, members, partitions, troubles, .. } = info;
+    let QueueInfo { definition, members, lacks_members, partitions, troubles, .. } = info;
     let partitions = partitions.into_iter().map(PartitionView::of).collect();
-    let view = QueueView { definition: DefinitionView::of(&definition), members, partitions, troubles };
+    let view = QueueView { definition: DefinitionView::of(&definition), members, lacks_members, partitions, troubles };
     output.result(&view, || view.text())
 }
 
 impl QueueView {
     fn text(&self) -> String {
+        let at_least = if self.lacks_members { "at least " } else { "" };
         let members = match self.members.len() {
+            0 if self.lacks_members => "unknown".to_owned(),
             0 => "none".to_owned(),
             count if count > NAMED_WORKERS_MAX => {
-                format!("{count}: {}, ...", self.members[..NAMED_WORKERS_MAX].join(", "))
+                format!("{at_least}{count}: {}, ...", self.members[..NAMED_WORKERS_MAX].join(", "))
             }
-            count => format!("{count}: {}", self.members.join(", ")),
+            count => format!("{at_least}{count}: {}", self.members.join(", ")),
         };
         let of_partitions = self.partitions.iter().filter_map(|view| {
             view.trouble.as_ref().map(|trouble| format!("partition {} of `{}`: {trouble}", view.partition, view.stream))

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use liftbridge_client::{Client, StreamInfo, StreamSize};
+use liftbridge_types::internal_streams::is_bookkeeping;
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -29,13 +30,13 @@ pub(super) async fn run(limit: RowLimit, client: &Client, output: &mut Output) -
     let mut streams = client.fetch_metadata(&[]).await?.streams;
     // People look for their own streams. Programs rely on the order by name.
     if output.format() == Format::Table {
-        streams.sort_by_key(|stream| stream.name.starts_with("__"));
+        streams.sort_by_key(|stream| is_bookkeeping(&stream.name));
     }
     let measured = tokio::time::timeout(SIZES_TIMEOUT, client.stream_sizes()).await;
     let sizes: HashMap<_, _> = measured.iter().flatten().flatten().map(|size| (&size.stream, size)).collect();
     let row = |stream: &StreamInfo| StreamRow::of(stream, sizes.get(&stream.name).copied());
     let rows: Vec<_> = limit.apply(streams).iter().map(row).collect();
-    let header = ["STREAM", "SUBJECT", "PARTITIONS", "REPLICAS", "CREATED", "MESSAGES", "ON DISK"];
+    let header = ["STREAM", "SUBJECT", "PARTITIONS", "REPLICAS", "CREATED", "MESSAGES AT MOST", "ON DISK"];
     output.result(&rows, || table(&header, rows.iter().map(StreamRow::cells)))
 }
 

@@ -11,7 +11,7 @@ export const groupLink = ({ id, protocol }) =>
 
 /** @type {import("./dom.js").Column[]} */
 export const LAG = [
-  ["Lag in messages", (it) => figure(it.lag), "number"],
+  ["Lag in messages", (it) => (it.beyond_end ? "beyond the end" : figure(it.lag)), "number"],
   ["Lag in time", (it) => duration(it.lag_time_unknown ? null : it.lag_seconds), "number"],
 ];
 
@@ -64,7 +64,8 @@ export function group(visit) {
         : "A group of Liftbridge's clients.";
     const positions = { count: it.partition_count, rows: it.partitions, missing: it.missing };
     return [
-      note(`${kind} Its lag is ${count(it.lag)}.`),
+      note(`${kind} Its lag is ${figure(it.lag)}.`),
+      it.beyond_end && note("Its position is beyond the end of a partition, so it may skip messages.", "warn"),
       it.member_count > 0 ? note("Stop its members to move it or to delete it.") : changes(visit, path, it),
       paged(visit, "Positions", POSITIONS, positions, "The group has committed no position."),
       heading("Members"),

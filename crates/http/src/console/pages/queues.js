@@ -84,7 +84,7 @@ export function queue(visit) {
       it.may_change && changes(visit, it),
       paged(visit, "Partitions", PARTITIONS, partitions, "The queue has no stream."),
       heading("Workers"),
-      note(it.members.join(", ") || "No worker is connected."),
+      note(it.members.join(", ") || (it.member_count === null ? "Unknown." : "No worker is connected.")),
       heading("Dead letters"),
       await letters(visit, it, outcome),
       heading("Settings"),

@@ -53,16 +53,15 @@ export async function stream(visit) {
   return [element("h1", {}, name), head, foldedOnPhone("Actions", actions), bar, parts[chosen]()];
 }
 
-function figures({ name, messages: all, bytes, rates, rate_seconds, groups, settings }) {
+function figures({ name, messages: all, bytes, rates, rate_seconds, groups }) {
   const [now, lag] = [performance.now() / 1000, Math.max(0, ...groups.map((it) => Number(it.lag)))];
   const earlier = lags.stream === name ? lags.samples.filter((it) => now - it.at < CHART_SECONDS) : [];
   lags = { stream: name, samples: [{ at: now, lag }, ...earlier] };
   const samples = lags.samples.map((it) => ({ age: now - it.at, value: it.lag }));
-  const isCompacted = settings.some((it) => it.name === "compact-enabled" && it.value === "true");
   return element(
     "div",
     { class: "cards small" },
-    card(isCompacted ? "Messages, at most" : "Messages", count(all)),
+    card("Messages, at most", count(all)),
     card("Size on disk", size(bytes)),
     card("Rate, last 15 minutes", `${rate(rates[0] ?? 0)}/s`, chart(samplesOf(rates, rate_seconds))),
     card(
@@ -87,7 +86,7 @@ function partitionColumns({ name, allowed }) {
     all ? link(count(all), "stream", { stream: name, partition }) : count(all);
   return [
     ["Partition", ({ partition }) => (allowed.includes("ExplainPartition") ? explainer(partition) : partition)],
-    ["Messages", toMessages, "number"],
+    ["Messages, at most", toMessages, "number"],
     ["First offset", (it) => it.start ?? "–", "number"],
     ["End", (it) => it.end ?? "–", "number"],
     ["Size", (it) => size(it.bytes), "number"],

@@ -2,7 +2,7 @@
 
 import { post, send, streamPath } from "./api.js";
 import { address, ask, askForName, button, choice, element, field, link, note, row, toned } from "./dom.js";
-import { count, size } from "./text.js";
+import { count, figure, size } from "./text.js";
 
 /** @typedef {Record<string, string>} Values */
 /** @typedef {() => Promise<unknown>} Changed Draws the page anew. */
@@ -102,8 +102,8 @@ export function changeSetting(stream, { name, value, readable, own }, changed) {
 
 /** @param {Stream} stream */
 function lostMessages({ messages, held_back, bytes, groups, missing }) {
-  const behind = groups.filter((it) => it.lag > 0);
-  const named = behind.slice(0, 5).map((it) => `${it.id} (${count(it.lag)})`);
+  const behind = groups.filter((it) => it.lag === null || it.lag > 0);
+  const named = behind.slice(0, 5).map((it) => `${it.id} (${figure(it.lag)})`);
   return [
     note(`All its messages are deleted for good: about ${count(messages + held_back)}, with ${size(bytes)}.`, "warn"),
     missing.map((line) => note(`There may be more. ${line}`, "warn")),

@@ -12,7 +12,7 @@ export const shownState = (state) => toned(state, { ok: "good", "no leader": "ba
 const COLUMNS = [
   ["Name", ({ name }) => link(name, "stream", { stream: name })],
   ["Partitions", (it) => count(it.partition_count), "number"],
-  ["Messages", (it) => count(it.messages), "number"],
+  ["Messages, at most", (it) => count(it.messages), "number"],
   ["Messages/s", (it) => rate(it.rate), "number"],
   ["Size", (it) => size(it.bytes), "number"],
   ["Retention", (it) => it.retention.join(", ") || "no limit"],

@@ -83,8 +83,9 @@ pub(super) fn definition(queue: &Queue) -> v1::QueueDefinition {
     }
 }
 
-pub(super) fn described(DescribedQueue { queue, workers, partitions, troubles }: DescribedQueue) -> v1::DescribedQueue {
-    let partition = |QueuePartition { stream, progress, backlog, backlog_age, pending_for }| v1::QueuePartition {
+pub(super) fn described(described: DescribedQueue) -> v1::DescribedQueue {
+    let DescribedQueue { queue, workers, lacks_workers, partitions, troubles } = described;
+    let partition = |QueuePartition { stream, progress, backlog, backlog_age, pending_for, .. }| v1::QueuePartition {
         stream: stream.to_string(),
         partition: progress.head.id.stream_partition.partition.to_wire(),
         oldest: progress.oldest.get(),
@@ -103,7 +104,13 @@ pub(super) fn described(DescribedQueue { queue, workers, partitions, troubles }:
         trouble: progress.trouble.unwrap_or_default(),
     };
     let partitions = partitions.into_iter().map(partition).collect();
-    v1::DescribedQueue { definition: Some(definition(&queue)), members: workers, partitions, troubles }
+    v1::DescribedQueue {
+        definition: Some(definition(&queue)),
+        members: workers,
+        lacks_members: lacks_workers,
+        partitions,
+        troubles,
+    }
 }
 
 pub(super) fn filter(wire: &v1::DeadLettersRequest) -> Result<DeadLetterFilter, Status> {

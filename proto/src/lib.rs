@@ -53,6 +53,16 @@ pub const METADATA: &str = "liftbridge-metadata";
 /// The client accepts an answer of any size, and ids of brokers that the answer does not list.
 pub const METADATA_COMPLETE: &str = "complete";
 
+/// A header of calls and of answers, about a server that has lost its cluster. What such a server knows may be out of
+/// date, because a majority may have gone on without it.
+pub const CLUSTER: &str = "liftbridge-cluster";
+/// In an answer: the server has lost its cluster.
+pub const CLUSTER_LOST: &str = "lost";
+/// In a call: such a server refuses the call before it looks at it, so the client may repeat it anywhere.
+pub const CLUSTER_REQUIRED: &str = "required";
+/// In a call: the client insists, and such a server answers with whatever it knows.
+pub const CLUSTER_OPTIONAL: &str = "optional";
+
 /// A trailer of a call that was refused or has ended. It names the reason for programs, and never changes its meaning.
 pub const REASON: &str = "liftbridge-reason";
 /// The partition is paused.

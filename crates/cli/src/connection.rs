@@ -7,6 +7,7 @@ use liftbridge_client::{Client, ClientBuilder, TlsOptions};
 
 use crate::arguments::ConnectionArguments;
 use crate::failure::Failure;
+use crate::output::note;
 
 impl ConnectionArguments {
     /// Connects to the cluster that the arguments name.
@@ -33,6 +34,7 @@ impl ConnectionArguments {
             None => Client::builder(self.addresses.iter().filter(|address| !address.is_empty()).cloned()),
         };
         builder = builder.connect_timeout(self.timeout).request_timeout(self.timeout).ack_timeout(self.timeout);
+        builder = builder.on_dead_connection(|error| note!("connecting again: {error}"));
         if let Some(id) = &self.client_id {
             builder = builder.client_id(id).map_err(Failure::usage)?;
         }

@@ -8,7 +8,7 @@ use liftbridge_types::Compression;
 use crate::client::Client;
 use crate::cluster::{Address, Connections, LinksClient, Reach, TlsOptions};
 use crate::credentials::{Credentials, Headers, InvalidCredentials, client_id_header};
-use crate::error::ConnectError;
+use crate::error::{CallError, ConnectError};
 use crate::limits::Limits;
 use crate::publish::ProducerWindow;
 
@@ -97,6 +97,13 @@ impl ClientBuilder {
     /// How long a subscription that lost its server tries to continue at another one. Default: 30 s.
     pub fn resubscribe_window(mut self, window: Duration) -> Self {
         self.limits.resubscribe_window = window;
+        self
+    }
+
+    /// Calls `report` whenever the client gives up a connection that has stopped answering, for programs without a log.
+    /// The client logs a warning in any case, and connects again by itself. `report` must not block.
+    pub fn on_dead_connection(mut self, report: fn(&CallError)) -> Self {
+        self.limits.on_dead_connection = report;
         self
     }
 

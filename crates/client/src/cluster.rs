@@ -11,6 +11,7 @@ mod metadata_cache;
 mod reach;
 mod routing;
 mod shared_refreshes;
+mod silence_watch;
 mod tls_options;
 
 use liftbridge_types::{Offset, PartitionId, Timestamp};
@@ -20,7 +21,7 @@ pub(crate) use batch_support::BatchSupport;
 pub use connections::LinksClient;
 pub(crate) use connections::{
     AccessClient, AdminClient, ApiClient, ArchiveClient, AuthClient, BatchesClient, Connections, LoginClient,
-    OperationsClient, ProducersClient, QueuesClient, SchemasClient, Service, TransactionsClient,
+    OperationsClient, ProducersClient, QueuesClient, SchemasClient, Service, SharedChannel, TransactionsClient,
 };
 pub(crate) use metadata_cache::MetadataCache;
 pub(crate) use reach::Reach;

@@ -1,6 +1,7 @@
 //! What a client says about itself in every call: its credentials and its client id.
 
 use std::fmt;
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,6 +12,8 @@ use thiserror::Error;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
+
+use crate::cluster::SharedChannel;
 
 /// The proof of who a client is, for [`ClientBuilder::credentials`](crate::ClientBuilder::credentials). Debug output
 /// does not show it.
@@ -85,6 +88,8 @@ pub(crate) fn client_id_header(id: &str) -> Result<AsciiMetadataValue, InvalidCr
 pub struct Headers {
     pub(crate) authorization: Option<Credentials>,
     pub(crate) client_id: Option<AsciiMetadataValue>,
+    /// A connection is probed only while its channel is held. A link keeps no more of a client than these headers.
+    pub(crate) _probed: Option<Arc<SharedChannel>>,
 }
 
 impl Interceptor for Headers {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use liftbridge_types::{Compression, MESSAGE_BYTES_LIMIT};
 
+use crate::error::CallError;
 use crate::retry::{RetryFor, RetryPlan, Tries};
 
 /// How much larger than its message an answer may be: it also has the names of stream and subjects, and the lengths
@@ -43,6 +44,7 @@ pub(crate) struct Limits {
     /// Whether producers without a name stamp their messages under `ALL`.
     pub is_idempotent: bool,
     pub retries: RetryPlan,
+    pub on_dead_connection: fn(&CallError),
 }
 
 impl Default for Limits {
@@ -59,6 +61,7 @@ impl Default for Limits {
             uses_batches: true,
             is_idempotent: true,
             retries: RetryPlan::DEFAULT,
+            on_dead_connection: |_| {},
         }
     }
 }

@@ -4,6 +4,7 @@
 mod admin;
 mod auth;
 mod batches;
+mod lost_cluster;
 mod producers;
 mod read;
 mod wire_proxy;
@@ -72,6 +73,7 @@ pub(crate) struct Script {
 
     /// Whether it accepts metadata requests and publishes to subjects without ever answering them.
     pub(crate) is_frozen: bool,
+    pub(crate) has_lost_cluster: bool,
     /// The errors of the next unary calls, in order. After them calls succeed.
     pub(crate) refusals: VecDeque<Status>,
     pub(crate) partition_info: Option<wire::PartitionMetadata>,
@@ -129,7 +131,7 @@ impl MockBroker {
         let broker = Self { address, script: Arc::default(), cluster };
         broker.cluster().brokers.push(broker.description());
         let (api, admin) = (ApiServer::new(broker.clone()), AdminServer::new(broker.clone()));
-        let mut server = server.layer(broker.listenerman());
+        let mut server = server.layer(broker.listenerman()).layer(broker.clone());
         let server =
             server.add_service(BatchesServer::new(broker.clone())).add_service(AuthServer::new(broker.clone()));
         let server = server.add_service(ProducersServer::new(broker.clone()));

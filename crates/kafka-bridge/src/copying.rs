@@ -63,7 +63,7 @@ impl Shared {
                 return Err(trouble);
             }
             // A new topic or a new leader causes trouble for a moment.
-            if failing > 10 * PAUSES.0 && told.as_ref() != Some(&trouble) {
+            if (failing > 10 * PAUSES.0 || trouble.is_silence) && told.as_ref() != Some(&trouble) {
                 self.warn(format!("{trouble}; trying again"));
                 told = Some(trouble);
             }

@@ -37,15 +37,21 @@ pub struct Trouble {
     /// The code of the broker that has refused the step.
     pub(crate) code: Option<ErrorCode>,
     is_passing: bool,
+    /// Whether the bridge has given up a connection that had stopped answering.
+    pub(crate) is_silence: bool,
 }
 
 impl Trouble {
     pub(crate) fn passing(text: impl ToString) -> Self {
-        Self { text: text.to_string(), code: None, is_passing: true }
+        Self { text: text.to_string(), code: None, is_passing: true, is_silence: false }
     }
 
     pub(crate) fn lasting(text: impl ToString) -> Self {
         Self { is_passing: false, ..Self::passing(text) }
+    }
+
+    pub(crate) fn silence(text: impl ToString) -> Self {
+        Self { is_silence: true, ..Self::passing(text) }
     }
 
     /// Whether trying again can help, because a broker is not reachable or not ready.
@@ -73,6 +79,7 @@ impl Trouble {
                 text: format!("cannot {doing}: {code}{details}"),
                 code: Some(code),
                 is_passing: PASSING.contains(&code),
+                is_silence: false,
             }
         })
     }

@@ -22,6 +22,7 @@ mod flatbuffers;
 mod groups;
 mod kafka_groups;
 mod links;
+mod lost_cluster;
 mod metadata;
 mod moves;
 mod mqtt_sessions;

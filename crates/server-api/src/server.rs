@@ -98,6 +98,8 @@ impl Server {
         grpc.set_serving(broker.ready().is_ok()).await;
         if let Some(listener) = self.grpc_listener.take() {
             self.lifetime.tasks.spawn(listener.run(self.lifetime.clone(), grpc.clone()));
+            let following = grpc.clone().follow_cluster();
+            self.lifetime.tasks.spawn(self.lifetime.stopping.clone().run_until_cancelled_owned(following));
             self.serve_local_socket(&grpc);
         }
         self.grpc = Some(grpc);

@@ -50,6 +50,21 @@ impl AdminCalls<'_> {
         Some(self.describe(&stream))
     }
 
+    /// Whether this broker has stopped [naming itself](crate::Broker::names_as_leader) as the leader of a partition.
+    pub fn withholds_leader(self, stream: &str, partition: i32) -> bool {
+        self.holds_for(stream, partition, |agreed| !self.broker.names_as_leader(agreed))
+    }
+
+    /// Whether another broker has a replica of a partition.
+    pub fn has_other_replicas(self, stream: &str, partition: i32) -> bool {
+        self.holds_for(stream, partition, |agreed| agreed.replicas.iter().any(|id| *id != self.node.member.id))
+    }
+
+    fn holds_for(self, stream: &str, partition: i32, rule: impl FnOnce(&AgreedPartition) -> bool) -> bool {
+        let found = self.broker.agreed(stream).zip(PartitionId::from_wire(partition));
+        found.is_some_and(|(stream, id)| stream.partition(id).is_some_and(rule))
+    }
+
     /// The settings that apply to a stream on this broker; `None` = no stream has this name.
     pub fn stream_settings(self, _request: &Authorized<()>, name: &str) -> Option<Vec<DescribedSetting>> {
         let stream = self.broker.agreed(name)?;

@@ -2,6 +2,7 @@
 //! again when it breaks.
 
 use std::collections::HashMap;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,13 +16,18 @@ use tonic::Code;
 use tonic::codegen::http::Uri;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
+use tower::ServiceExt as _;
 
 use crate::cluster::connector::Connector;
+use crate::cluster::silence_watch::{SilenceWatch, WatchSettings};
 use crate::cluster::{Address, Reach, TlsOptions};
 use crate::credentials::Headers;
 use crate::error::{CallError, ConnectError};
 use crate::limits::Limits;
 
+/// The channel to one broker. The wrapper keeps [`ClientBuilder`](crate::ClientBuilder) unwind safe: its headers have
+/// room for a channel.
+pub(crate) type SharedChannel = AssertUnwindSafe<Channel>;
 /// A shared connection that adds the client's headers to every call.
 type Transport = InterceptedService<Channel, Headers>;
 
@@ -107,21 +113,19 @@ const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 /// The largest frame that a server may send: a full batch. With the protocol's default of 16 KiB, a server makes a
 /// system call for each 16 KiB.
 const FRAME_BYTES_MAX: u32 = 256 * 1024;
-/// How often an idle connection is probed. TCP does this, because Go servers close connections that send HTTP/2 pings
-/// more often than every five minutes.
+/// How often TCP probes an idle connection. That covers calls that outlive their client, which [`SilenceWatch`] cannot.
 const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
 
 /// The connections of one client.
 #[derive(Debug)]
 pub(crate) struct Connections {
-    channels: Mutex<HashMap<Address, Channel>>,
+    channels: Mutex<HashMap<Address, Arc<SharedChannel>>>,
     connector: Connector,
     headers: Headers,
     /// Where credentials may go.
     safe: Reach,
     is_encrypted: bool,
-    connect_timeout: Duration,
-    message_bytes_max: usize,
+    limits: Limits,
     pub(crate) stream_window_bytes: u32,
 }
 
@@ -139,8 +143,7 @@ impl Connections {
             headers,
             safe,
             is_encrypted: tls.is_some(),
-            connect_timeout: limits.connect_timeout,
-            message_bytes_max: limits.message_bytes_max,
+            limits: limits.clone(),
             stream_window_bytes: STREAM_WINDOW_BYTES,
         })
     }
@@ -154,7 +157,9 @@ impl Connections {
         reach.check(address)?;
         let unusable = |error: ConnectError| CallError::unsent(address, Code::InvalidArgument, error.to_string());
         let channel = self.channel(address).map_err(unusable)?;
-        Ok(S::over(InterceptedService::new(channel, headers), self.message_bytes_max))
+        let transport =
+            InterceptedService::new(Channel::clone(&channel), Headers { _probed: Some(channel), ..headers });
+        Ok(S::over(transport, self.limits.message_bytes_max))
     }
 
     /// The brokers that calls may go to. `logs_in` is whether the calls are logins.
@@ -163,25 +168,30 @@ impl Connections {
         if is_bound { self.safe } else { Reach::All }
     }
 
-    fn channel(&self, address: &Address) -> Result<Channel, ConnectError> {
+    fn channel(&self, address: &Address) -> Result<Arc<SharedChannel>, ConnectError> {
         let mut channels = self.channels.lock();
         let channel = match channels.get(address) {
-            Some(channel) => channel.clone(),
+            Some(channel) => Arc::clone(channel),
             None => {
                 let channel = self.open(address)?;
                 if channels.len() >= CONNECTIONS_MAX {
                     channels.clear();
                 }
-                channels.insert(address.clone(), channel.clone());
+                channels.insert(address.clone(), Arc::clone(&channel));
                 channel
             }
         };
         Ok(channel)
     }
 
-    fn open(&self, address: &Address) -> Result<Channel, ConnectError> {
+    fn open(&self, address: &Address) -> Result<Arc<SharedChannel>, ConnectError> {
         let Address::Socket(path) = address else {
-            return Ok(self.endpoint(address)?.connect_with_connector_lazy(self.connector.clone()));
+            let endpoint = self.endpoint(address)?;
+            return Ok(Arc::new_cyclic(|channel| {
+                let settings = WatchSettings::new(address.clone(), channel.clone(), &self.limits);
+                let watch = move |stream| TokioIo::new(SilenceWatch::new(stream, settings));
+                AssertUnwindSafe(endpoint.connect_with_connector_lazy(self.connector.clone().map_response(watch)))
+            }));
         };
         let path = Arc::clone(path);
         let connector = tower::service_fn(move |_| {
@@ -189,14 +199,15 @@ impl Connections {
             async move { crate::platform::connect_to_socket(&path).await.map(TokioIo::new) }
         });
         // HTTP/2 needs a host in each request. The connector ignores it.
-        Ok(self.endpoint(&Address::new("localhost", 80))?.connect_with_connector_lazy(connector))
+        let channel = self.endpoint(&Address::new("localhost", 80))?.connect_with_connector_lazy(connector);
+        Ok(Arc::new(AssertUnwindSafe(channel)))
     }
 
     fn endpoint(&self, address: &Address) -> Result<Endpoint, ConnectError> {
         let invalid = || ConnectError::InvalidAddress { address: address.to_string() };
         let uri = |scheme: &str| format!("{scheme}://{address}").parse::<Uri>().map_err(|_| invalid());
         let endpoint = Endpoint::from(uri("http")?)
-            .connect_timeout(self.connect_timeout)
+            .connect_timeout(self.limits.connect_timeout)
             .max_frame_size(FRAME_BYTES_MAX)
             .initial_stream_window_size(self.stream_window_bytes)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);

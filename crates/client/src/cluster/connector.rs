@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioIo;
 use liftbridge_tls::{explain_handshake, is_without_tls};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -84,7 +83,7 @@ impl Connector {
 }
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<BrokerStream>;
+    type Response = BrokerStream;
     type Error = BoxError;
     type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
 
@@ -97,11 +96,10 @@ impl Service<Uri> for Connector {
         let (connecting, tls) = (self.tcp.call(uri), self.tls.clone());
         Box::pin(async move {
             let tcp = connecting.await?.into_inner();
-            let stream = match tls {
+            Ok(match tls {
                 None => BrokerStream::Plain { tcp, has_spoken: false },
                 Some(tls) => BrokerStream::Encrypted(Box::new(tls.handshake(&host, tcp).await?)),
-            };
-            Ok(TokioIo::new(stream))
+            })
         })
     }
 }

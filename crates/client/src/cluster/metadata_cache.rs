@@ -135,6 +135,11 @@ impl MetadataCache {
         self.known.read().broker(id).cloned()
     }
 
+    /// The address of a broker that the cluster does not list any more.
+    pub(crate) fn former_broker(&self, id: &str) -> Option<Address> {
+        self.known.read().former_brokers.get(id).cloned()
+    }
+
     /// The address of a broker that the cluster has just listed.
     pub(crate) fn address_of_broker(&self, broker: &BrokerInfo) -> Address {
         self.broker(&broker.id).unwrap_or_else(|| Address::new(&broker.host, broker.port))

@@ -1,18 +1,20 @@
 //! Chooses the broker for each call, and another one when it does not answer. The retries are here, too.
 
+mod lost_cluster;
+
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use liftbridge_proto::{METADATA, METADATA_COMPLETE, api as wire};
+use liftbridge_proto::api as wire;
 use liftbridge_types::PartitionId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Status};
 use tracing::debug;
 
+use self::lost_cluster::{Demand, LostBrokers};
 use super::shared_refreshes::SharedRefreshes;
 use crate::cluster::{
     Address, ApiClient, BatchSupport, ClusterMetadata, Connections, MetadataCache, Reach, Service, StreamInfo,
@@ -56,13 +58,23 @@ pub(crate) struct Router {
     preferred: AtomicUsize,
     /// The broker that was last found silent, and when.
     silent: Mutex<Option<(Address, Instant)>>,
+    lost: Mutex<LostBrokers>,
 }
 
 impl Router {
     pub(crate) fn new(cache: MetadataCache, connections: Connections, limits: Limits) -> Self {
         let (refreshes, batch_support, preferred) =
             (SharedRefreshes::default(), BatchSupport::default(), AtomicUsize::new(0));
-        Self { connections, cache, refreshes, batch_support, limits, preferred, silent: Mutex::default() }
+        Self {
+            connections,
+            cache,
+            refreshes,
+            batch_support,
+            limits,
+            preferred,
+            silent: Mutex::default(),
+            lost: Mutex::default(),
+        }
     }
 
     pub(crate) fn limits(&self) -> &Limits {
@@ -113,33 +125,12 @@ impl Router {
         S: Service,
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        self.unless_frozen(address, self.ask(time, address, request, call)).await
+        let answer = async { self.ask(time, address, Demand::Nothing.of(request), call).await.outcome };
+        self.unless_frozen(address, answer).await
     }
 
-    async fn ask<S, Q, R, F>(
-        &self,
-        time: Duration,
-        address: &Address,
-        request: Q,
-        call: impl FnOnce(S, Request<Q>) -> F,
-    ) -> Result<R, CallError>
-    where
-        S: Service,
-        F: Future<Output = Result<Response<R>, Status>>,
-    {
-        let service = self.connections.to(address)?;
-        let mut request = Request::new(request);
-        request.set_timeout(time);
-        // Only calls about metadata read this header.
-        request.metadata_mut().insert(METADATA, MetadataValue::from_static(METADATA_COMPLETE));
-        match tokio::time::timeout(time, call(service, request)).await {
-            Ok(Ok(response)) => Ok(response.into_inner()),
-            Ok(Err(status)) => Err(CallError::from_status(&address.to_string(), &status)),
-            Err(_) => Err(CallError::timed_out(&address.to_string(), "no answer in time")),
-        }
-    }
-
-    /// Makes a call that any broker can answer. While brokers are unavailable, it tries one after the other.
+    /// Makes a call that any broker can answer. While brokers are unavailable, it tries one after the other. A
+    /// broker that has lost its cluster answers only if the client finds no better one.
     pub(crate) async fn call_any<S, Q, R, F>(
         &self,
         request: Q,
@@ -170,14 +161,22 @@ impl Router {
     {
         let mut tries = self.limits.tries(RetryFor::Full);
         let mut said = None;
+        let mut chosen = None;
         loop {
-            let (address, position) = self.any_address(tries.number());
+            let (address, position) = chosen.take().unwrap_or_else(|| self.any_address(tries.number()));
+            let demand = if self.insists() { Demand::Nothing } else { Demand::Cluster };
             let answer = tokio::select! {
                 biased;
-                answer = self.ask(tries.time_left(), &address, request.clone(), &call) => answer,
-                error = self.frozen(&address) => Err(silent(error)),
+                answer = self.ask(tries.time_left(), &address, demand.of(request.clone()), &call) => answer,
+                error = self.frozen(&address) => silent(error).into(),
             };
-            match answer {
+            // The broker has not looked at the call, so even a change can be sent again.
+            if answer.has_lost_cluster && demand == Demand::Cluster && answer.outcome.is_err() && tries.go_on() {
+                let better = self.find_cluster(&address, tries.time_left() / 2).await;
+                chosen = better.or(Some((address, position)));
+                continue;
+            }
+            match answer.outcome {
                 Ok(response) => {
                     self.preferred.store(position, Ordering::Relaxed);
                     return Ok((response, address));
@@ -222,7 +221,7 @@ impl Router {
         }
         loop {
             tokio::time::sleep(CALL_TIMEOUT).await;
-            if let Err(error) = self.ask_for_sign(address, SIGN_TIMEOUT).await
+            if let Err(error) = self.ask_for_sign(address, SIGN_TIMEOUT).await.outcome
                 && error.code == Code::DeadlineExceeded
             {
                 return CallError { code: Code::Unavailable, ..error };
@@ -243,7 +242,7 @@ impl Router {
             let is_stuck = || before.is_some() && answer_count() == before;
             if is_stuck()
                 && self.cache.addresses().len() > 1
-                && let Err(error) = Box::pin(self.ask_for_sign(address, SIGN_TIMEOUT)).await
+                && let Err(error) = Box::pin(self.ask_for_sign(address, SIGN_TIMEOUT)).await.outcome
                 && error.code == Code::DeadlineExceeded
                 && is_stuck()
             {
@@ -258,20 +257,14 @@ impl Router {
         self.silent.lock().as_ref().is_some_and(|(silent, since)| silent == address && since.elapsed() < AVOIDED_TIME)
     }
 
-    async fn ask_for_sign(&self, address: &Address, time: Duration) -> Result<(), CallError> {
-        let request = wire::FetchMetadataRequest { streams: vec![PROBE_STREAM.to_owned()], groups: Vec::new() };
-        let call = |mut client: ApiClient, request| async move { client.fetch_metadata(request).await };
-        self.ask(time, address, request, call).await.map(|_| ())
-    }
-
     /// Checks whether the broker at `address` responds. Each of the earlier `failures` gives it more time: a second
     /// may not be enough for the first connection to a broker that is far away.
     pub(crate) async fn sign_of_life(&self, address: &Address, failures: u32) -> Result<(), CallError> {
         let time = SIGN_TIMEOUT.saturating_mul(failures.saturating_add(1)).min(self.limits.connect_timeout);
-        match self.ask_for_sign(address, time).await {
+        match self.ask_for_sign(address, time).await.outcome {
             Err(error) if error.retryable() || error.never_sent => Err(error),
             // Any answer, also a refusal, shows that the broker is up.
-            Ok(()) | Err(_) => Ok(()),
+            Ok(_) | Err(_) => Ok(()),
         }
     }
 
@@ -351,19 +344,6 @@ impl Router {
         if addresses.get(preferred) == Some(address) {
             self.preferred.store(preferred + 1, Ordering::Relaxed);
         }
-    }
-
-    /// Checks whether the broker at `address` answers, and remembers what it says.
-    pub(crate) async fn probe(&self, address: &Address) -> Result<(), CallError> {
-        let asked = vec![PROBE_STREAM.to_owned()];
-        let request = wire::FetchMetadataRequest { streams: asked.clone(), groups: Vec::new() };
-        let response =
-            self.call_at(address, request, |mut client: ApiClient, request| async move {
-                client.fetch_metadata(request).await
-            })
-            .await?;
-        self.cache.update(&convert::cluster_metadata(response), &asked, address);
-        Ok(())
     }
 
     /// Asks for `streams` (an empty list means all) and remembers the answer.
@@ -446,9 +426,13 @@ impl Router {
     ) -> Result<Address, RouteError> {
         let known = self.stream(stream).await?;
         let known = known.ok_or_else(|| RouteError::UnknownStream { stream: stream.to_owned() })?;
-        match read {
+        let found = match read {
             Read::Leader => self.cache.leader_in(&known, partition),
             Read::InSyncReplica => self.cache.in_sync_replica_in(&known, partition),
+        };
+        match found {
+            Err(error) => self.lost_owner(&known, partition).await.ok_or(error),
+            Ok(address) => Ok(address),
         }
     }
 
@@ -460,13 +444,18 @@ impl Router {
         partition: PartitionId,
     ) -> Result<Address, CallError> {
         let known = self.stream(stream).await?;
-        if let Some(leader) = known.and_then(|known| self.cache.leader_in(&known, partition).ok()) {
+        if let Some(leader) = known.as_ref().and_then(|known| self.cache.leader_in(known, partition).ok()) {
             // The server behind a local socket forwards them, too.
             let is_forwarded = self.connections.reach(false) == Reach::Socket && !Reach::Socket.has(&leader);
             return Ok(if is_forwarded { self.any_address(0).0 } else { leader });
         }
         // Forget the stream, so that the next message asks again. There may be a leader by then.
         self.cache.forget_stream(stream);
+        if let Some(known) = known
+            && let Some(owner) = self.lost_owner(&known, partition).await
+        {
+            return Ok(owner);
+        }
         Ok(self.any_address(0).0)
     }
 

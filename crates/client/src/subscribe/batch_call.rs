@@ -47,7 +47,8 @@ impl ReadCall for BatchCall {
 
     async fn begin(router: &Router, address: &Address, subscribe: &Subscribe) -> Result<Self, Interruption> {
         let mut service: BatchesClient = router.service(address).map_err(SubscribeError::Call)?;
-        let (headers, mut answers, _) = service.read(convert::subscribe_request(subscribe)).await?.into_parts();
+        let request = router.read_request(convert::subscribe_request(subscribe));
+        let (headers, mut answers, _) = service.read(request).await?.into_parts();
         handshake::confirmed(&mut answers).await?;
         let subject = headers.get_bin(PARTITION_SUBJECT).and_then(|subject| subject.to_bytes().ok());
         Ok(Self { answers, batches: Vec::new().into_iter(), subject })

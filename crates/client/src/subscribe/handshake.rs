@@ -2,10 +2,13 @@
 //! This module retries, and it interprets refusals that come before the first message.
 
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use liftbridge_proto::{GO_ON_AT, NOTHING_TO_READ, PAUSED, REASON};
+use futures_util::future::BoxFuture;
+use liftbridge_proto::{CLUSTER, GO_ON_AT, NOTHING_TO_READ, PAUSED, REASON};
 use liftbridge_types::Offset;
+use parking_lot::Mutex;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status, Streaming};
 use tracing::debug;
@@ -14,13 +17,25 @@ use crate::cluster::{Address, Read, Router};
 use crate::error::{CallError, PartitionName, RouteError, SubscribeError};
 use crate::retry::RetryFor;
 use crate::subscribe::Subscribe;
-use crate::subscribe::reading::{Interruption, ReadCall};
+use crate::subscribe::reading::{Interruption, Polled, ReadCall};
 
 /// A subscription that its server has confirmed.
 pub(crate) struct Begun<C: ReadCall> {
     /// The server.
     pub(crate) address: Address,
     pub(crate) call: C,
+    /// If the server has lost its cluster: ends when a majority has replaced it. The mutex only makes this `Sync`.
+    pub(crate) replaced: Option<Mutex<BoxFuture<'static, ()>>>,
+}
+
+impl<C: ReadCall> Begun<C> {
+    /// The next item of the call.
+    pub(crate) fn poll_item(&mut self, context: &mut Context<'_>) -> Poll<Polled<C::Item>> {
+        let polled = self.call.poll_item(context);
+        let Some(replaced) = self.replaced.as_mut().filter(|_| polled.is_pending()) else { return polled };
+        ready!(replaced.get_mut().as_mut().poll(context));
+        Poll::Ready(Err(Status::unavailable("another broker leads the partition now").into()))
+    }
 }
 
 /// Starts a subscription. Tries again while the leadership moves or servers are unavailable.
@@ -71,14 +86,30 @@ async fn begin_once<C: ReadCall>(
 ) -> Result<Begun<C>, SubscribeError> {
     let read = if subscribe.read_isr_replica { Read::InSyncReplica } else { Read::Leader };
     let address = router.read_address(&subscribe.stream, subscribe.partition, read).await?;
+    let insists = router.insists();
     let handshake = C::begin(router, &address, subscribe);
     let answered = async {
         let timed_out = |_| CallError::timed_out(&address.to_string(), "no answer in time");
         tokio::time::timeout(time, handshake).await.map_err(timed_out)
     };
     match router.unless_frozen(&address, answered).await.map_err(SubscribeError::Call)? {
-        Ok(call) => Ok(Begun { address, call }),
-        Err(Interruption::Status(status)) => Err(refused(subscribe, &address, &status)),
+        Ok(call) => {
+            let replaced = insists.then(|| -> Mutex<BoxFuture<'static, ()>> {
+                let router = Arc::clone(router);
+                Mutex::new(Box::pin(router.until_replaced(
+                    address.clone(),
+                    subscribe.stream.clone(),
+                    subscribe.partition,
+                )))
+            });
+            Ok(Begun { address, call, replaced })
+        }
+        Err(Interruption::Status(status)) => {
+            if status.metadata().contains_key(CLUSTER) {
+                router.turn_away_from(&address);
+            }
+            Err(refused(subscribe, &address, &status))
+        }
         Err(Interruption::Error(error)) => Err(error),
     }
 }

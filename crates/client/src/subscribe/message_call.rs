@@ -39,7 +39,8 @@ impl ReadCall for MessageCall {
             }
         }
         let mut service = router.client(address).map_err(SubscribeError::Call)?;
-        let (headers, mut messages, _) = service.subscribe(convert::subscribe_request(subscribe)).await?.into_parts();
+        let request = router.read_request(convert::subscribe_request(subscribe));
+        let (headers, mut messages, _) = service.subscribe(request).await?.into_parts();
         handshake::confirmed(&mut messages).await?;
         Ok(Self::Subscribe { messages: Box::new(messages), moved_to: handshake::offset_in(&headers, STARTS_AT) })
     }

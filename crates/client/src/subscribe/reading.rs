@@ -178,7 +178,7 @@ impl<C: ReadCall> Stream for Reading<C> {
         loop {
             let this = &mut *self;
             match &mut this.phase {
-                Phase::Receiving(begun) => match ready!(begun.call.poll_item(context)) {
+                Phase::Receiving(begun) => match ready!(begun.poll_item(context)) {
                     Ok(Some((item, last))) => {
                         this.last = Some(last);
                         return Poll::Ready(Some(Ok(item)));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use crate::testing::MockBroker;
 
@@ -12,6 +13,7 @@ pub(crate) struct Wire {
     connections: Arc<Mutex<Vec<tokio::task::AbortHandle>>>,
     /// Whether it refuses new connections.
     is_down: Arc<AtomicBool>,
+    stall: Arc<Notify>,
 }
 
 impl Wire {
@@ -22,7 +24,8 @@ impl Wire {
         for known in broker.cluster().brokers.iter_mut().filter(|known| known.port == i32::from(target.port())) {
             known.port = broker.address.port().into();
         }
-        let wire = Self { connections: Arc::default(), is_down: Arc::default() };
+        let wire = Self { connections: Arc::default(), is_down: Arc::default(), stall: Arc::default() };
+        let stall = Arc::clone(&wire.stall);
         let (connections, is_down) = (Arc::clone(&wire.connections), Arc::clone(&wire.is_down));
         tokio::spawn(async move {
             while let Ok((mut near, _)) = listener.accept().await {
@@ -30,7 +33,14 @@ impl Wire {
                     continue;
                 }
                 let mut far = tokio::net::TcpStream::connect(target).await.unwrap();
-                let copy = tokio::spawn(async move { tokio::io::copy_bidirectional(&mut near, &mut far).await });
+                let stall = Arc::clone(&stall);
+                let copy = tokio::spawn(async move {
+                    tokio::select! {
+                        _ = tokio::io::copy_bidirectional(&mut near, &mut far) => return,
+                        () = stall.notified() => {}
+                    }
+                    std::future::pending::<()>().await;
+                });
                 connections.lock().push(copy.abort_handle());
             }
         });
@@ -40,6 +50,11 @@ impl Wire {
     /// Cuts all connections. Clients can make new ones.
     pub(crate) fn cut(&self) {
         self.connections.lock().drain(..).for_each(|connection| connection.abort());
+    }
+
+    /// Keeps all connections open, and forwards nothing on them. Clients can make new ones.
+    pub(crate) fn stall(&self) {
+        self.stall.notify_waiters();
     }
 
     /// Cuts all connections and refuses new ones until [`Wire::repair`].

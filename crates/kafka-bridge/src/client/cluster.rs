@@ -11,7 +11,7 @@ use liftbridge_kafka_codec::{Call, ErrorCode};
 use liftbridge_types::HostPort;
 use parking_lot::Mutex;
 
-use super::connection::Connection;
+use super::connection::{CALL_TIME_MAX, Connection, SILENCE_MAX};
 use super::settings::ClientSettings;
 use crate::trouble::Trouble;
 
@@ -25,6 +25,8 @@ pub struct Cluster {
     prepared: OnceLock<ClientSettings>,
     brokers: Mutex<BTreeMap<i32, HostPort>>,
     idle: Mutex<HashMap<String, Vec<(Connection, Instant)>>>,
+    /// Until when each broker may be silent for the whole time of a call, because it has been slow or has set a quota.
+    slow_until: Mutex<HashMap<String, Instant>>,
 }
 
 impl fmt::Debug for Cluster {
@@ -40,7 +42,13 @@ fn address(host: &str, port: i32) -> HostPort {
 impl Cluster {
     /// It connects when it is first used.
     pub fn new(settings: ClientSettings) -> Self {
-        Self { settings, prepared: OnceLock::new(), brokers: Mutex::default(), idle: Mutex::default() }
+        Self {
+            settings,
+            prepared: OnceLock::new(),
+            brokers: Mutex::default(),
+            idle: Mutex::default(),
+            slow_until: Mutex::default(),
+        }
     }
 
     async fn connect(&self, broker: &HostPort) -> Result<Connection, Trouble> {
@@ -69,7 +77,15 @@ impl Cluster {
                 Some((connection, _)) => connection,
                 None => Box::pin(self.connect(broker)).await?,
             };
-            let response = connection.call(request).await?;
+            let began = Instant::now();
+            let is_slow = self.slow_until.lock().get(&name).is_some_and(|until| began < *until);
+            let response =
+                connection.call_unless_silent(request, if is_slow { CALL_TIME_MAX } else { SILENCE_MAX }).await;
+            // A slow link or a slow replica looks like a dead connection. So the next tries get more time.
+            if began.elapsed() > SILENCE_MAX / 2 {
+                self.note_slow(broker);
+            }
+            let response = response?;
             self.idle.lock().entry(name.clone()).or_default().push((connection, Instant::now()));
             Ok(response)
         };
@@ -78,6 +94,20 @@ impl Cluster {
             self.idle.lock().remove(&name);
             trouble.about(&name)
         })
+    }
+
+    fn note_slow(&self, broker: &HostPort) {
+        let now = Instant::now();
+        let mut slow_until = self.slow_until.lock();
+        slow_until.retain(|_, until| now < *until);
+        slow_until.insert(broker.to_string(), now + CALL_TIME_MAX);
+    }
+
+    /// Notes the pause that a broker has announced in a response. It reads no request of that connection meanwhile.
+    pub(crate) fn note_throttle(&self, broker: &HostPort, throttle_time_ms: i32) {
+        if throttle_time_ms > 0 {
+            self.note_slow(broker);
+        }
     }
 
     /// Sends a request to the first broker that answers.

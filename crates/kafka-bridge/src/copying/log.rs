@@ -78,6 +78,7 @@ impl<'a> Log<'a> {
             ..Default::default()
         };
         let response = self.cluster.call(&self.leader, &request).await?;
+        self.cluster.note_throttle(&self.leader, response.throttle_time_ms);
         Trouble::check("read", response.error_code, None)?;
         // A broker that throttles the bridge sends nothing.
         let Some(data) = response.responses.into_iter().flat_map(|topic| topic.partitions).next() else {
@@ -112,9 +113,9 @@ impl<'a> Log<'a> {
         let partition_data = vec![PartitionProduceData { index: self.partition, records: Records::Batches(batches) }];
         let topic_data = vec![TopicProduceData { name: self.topic.to_owned(), partition_data, ..Default::default() }];
         let request = produce::Request { transactional_id: None, acks: -1, timeout_ms: TIMEOUT_MS, topic_data };
-        let stored = Trouble::only(
-            Trouble::only(self.cluster.call(&self.leader, &request).await?.responses)?.partition_responses,
-        )?;
+        let response = self.cluster.call(&self.leader, &request).await?;
+        self.cluster.note_throttle(&self.leader, response.throttle_time_ms);
+        let stored = Trouble::only(Trouble::only(response.responses)?.partition_responses)?;
         Trouble::check(&format!("write to `{}`", self.topic), stored.error_code, stored.error_message.as_deref())
             .map(|()| stored.base_offset)
             .map_err(with_remedy)

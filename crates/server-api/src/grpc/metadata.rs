@@ -6,15 +6,19 @@ use std::sync::atomic::Ordering;
 use liftbridge_auth::{Action, Authorized, Resource};
 use liftbridge_gate::Need;
 use liftbridge_proto::api;
+use tokio::time::Instant;
 use tonic::Status;
 
 use super::admission::{Call, ask};
 use super::client_metadata::CLIENT_BYTES_MAX;
+use super::lost_cluster::{self, Insistence, Question, Treatment};
 use super::{ApiService, client_metadata, convert, status};
 use crate::AlternateAddresses;
 
 /// The most streams, and the most groups, that one request may name. An unknown name takes far more in the answer.
 const NAMES_MAX: usize = 100_000;
+/// The Rust client asks for this stream to see whether a server responds. Release 0.1.3 does not connect if that fails.
+const PROBE_STREAM: &str = "__cursors";
 
 /// Keeps the first of equal names. Otherwise a small request could ask for a huge answer.
 fn distinct(mut names: Vec<String>) -> Result<Vec<String>, Status> {
@@ -32,6 +36,7 @@ impl ApiService {
         let admitted = ask(&caller, Need::on_cluster(Action::FetchMetadata))?;
         let wants_everything = client_metadata::wants_everything(request.metadata());
         let alternates = AlternateAddresses::of(&request);
+        let insistence = Insistence::of(&request);
         let wire = request.into_inner();
         let wire = api::FetchMetadataRequest { streams: distinct(wire.streams)?, groups: distinct(wire.groups)? };
         // A stream or group that the client must not see looks like one that does not exist.
@@ -55,6 +60,9 @@ impl ApiService {
                 Status::unavailable("the disk of this server hangs, so it knows no leaders: ask another server");
             return Err(status::because("leadership-moved", refusal));
         }
+        if let Some(insistence) = insistence {
+            self.send_elsewhere(&insistence, &wire, &mut answer)?;
+        }
         for broker in &mut answer.brokers {
             alternates.replace(&broker.id, &mut broker.host, &mut broker.port);
         }
@@ -73,6 +81,49 @@ impl ApiService {
             client_metadata::adapt(&mut answer, CLIENT_BYTES_MAX);
         }
         Ok(answer)
+    }
+
+    /// Keeps a client from relying on a server that has lost its cluster, unless the client insists.
+    fn send_elsewhere(
+        &self,
+        insistence: &Insistence,
+        asked: &api::FetchMetadataRequest,
+        answer: &mut api::FetchMetadataResponse,
+    ) -> Result<(), Status> {
+        let own_id = self.broker.id().as_str();
+        let is_only_here = |stream: &api::StreamMetadata| {
+            !stream.partitions.is_empty() && stream.partitions.values().all(|it| it.replicas == [own_id])
+        };
+        let treatment = match asked.streams.as_slice() {
+            [] => insistence.on_question(Question::AllStreams, Instant::now()),
+            [name] if asked.groups.is_empty() && name == PROBE_STREAM => Treatment::Withhold,
+            // No other server can serve these.
+            _ if asked.groups.is_empty() && answer.stream_metadata.iter().all(is_only_here) => Treatment::Answer,
+            _ => insistence.on_question(Question::NamedStreams, Instant::now()),
+        };
+        match treatment {
+            Treatment::Answer => {}
+            Treatment::Refuse => return Err(lost_cluster::refusal()),
+            Treatment::Withhold => {
+                for stream in &mut answer.stream_metadata {
+                    let is_withheld =
+                        |it: &&mut api::PartitionMetadata| self.broker.admin().withholds_leader(&stream.name, it.id);
+                    stream.partitions.values_mut().filter(is_withheld).for_each(|it| it.leader.clear());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses a subscription that another replica may serve better, unless the client insists. The Go client returns
+    /// to the leader that it remembers, and would wait here while messages arrive at the new one.
+    pub(super) fn check_insistence(&self, request: &tonic::Request<api::SubscribeRequest>) -> Result<(), Status> {
+        let Some(insistence) = Insistence::of(request) else { return Ok(()) };
+        let api::SubscribeRequest { stream, partition, .. } = request.get_ref();
+        let is_refused = self.broker.is_out_of_touch()
+            && self.broker.admin().has_other_replicas(stream, *partition)
+            && insistence.on_question(Question::Subscription, Instant::now()) == Treatment::Refuse;
+        if is_refused { Err(lost_cluster::refusal()) } else { Ok(()) }
     }
 
     /// A warning if the number of streams is a problem for existing clients, or will be one soon.

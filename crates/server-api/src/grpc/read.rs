@@ -82,6 +82,7 @@ impl ApiService {
     }
 
     async fn on_read(&self, Call { caller, request }: Call<api::SubscribeRequest>) -> Result<Batches, Status> {
+        let insisted = self.check_insistence(&request);
         let subscribe = convert::subscribe(request.into_inner()).map_err(|error| status::invalid(&error))?;
         if subscribe.reverse || subscribe.group.is_some() {
             let text = "batches are read forward and without a consumer group: use Subscribe";
@@ -90,6 +91,8 @@ impl ApiService {
         let (guard, subscribe) = DeliveryGuard::admit(&caller, subscribe)?;
         let subscription =
             self.broker.reading().subscribe(subscribe).await.map_err(|error| status::subscribe(&error))?;
+        // Any other refusal tells the client more.
+        insisted?;
         let partition_subject = MetadataValue::from_bytes(subscription.route().partition_subject.as_str().as_bytes());
         let answers = unfold(Next::Greeting(subscription), answer).boxed();
         Ok(Batches { partition_subject, answers, guard: Some(guard), is_greeted: false })

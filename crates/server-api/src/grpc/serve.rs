@@ -26,6 +26,7 @@ use liftbridge_proto::v1::producers_server::ProducersServer;
 use liftbridge_proto::v1::queues_server::QueuesServer;
 use liftbridge_proto::v1::schemas_server::SchemasServer;
 use liftbridge_proto::v1::transactions_server::TransactionsServer;
+use liftbridge_proto::{CLUSTER, CLUSTER_LOST};
 use tokio_util::task::TaskTracker;
 use tonic::body::Body;
 use tonic::server::NamedService;
@@ -40,6 +41,7 @@ use super::admission::log_in;
 use super::arriving_body::ArrivingBody;
 use super::auth::SASL_BYTES_MAX;
 use super::call_memory::{CallMemory, ConnectionMemory};
+use super::lost_cluster::{self, Insistence};
 use super::producers::PRODUCERS_REQUEST_BYTES_MAX;
 use super::publishing_route::{APPEND_PATH, PUBLISH_ASYNC_PATH, serve_publishing};
 use super::queues::QUEUES_REQUEST_BYTES_MAX;
@@ -114,8 +116,8 @@ impl GrpcServer {
         let links = LinksServer::new(service.clone()).max_decoding_message_size(request_bytes_max);
         let api = ApiServer::new(service).max_decoding_message_size(request_bytes_max);
         let (health, health_service) = tonic_health::server::health_reporter();
-        let health = Health(health);
-        health.set(ServingStatus::NotServing).await;
+        let health = Health { reporter: health, broker: broker.clone(), is_ready: Arc::default() };
+        health.update(Some(false)).await;
         let services = Routes::new(api).add_service(admin).add_service(batches).add_service(health_service);
         let services = services.add_service(access).add_service(auth).add_service(producers).add_service(transactions);
         let services = services.add_service(operations).add_service(archive).add_service(queues);
@@ -128,19 +130,39 @@ impl GrpcServer {
 
     /// Sets whether the health service reports the server as ready.
     pub(crate) async fn set_serving(&self, is_serving: bool) {
-        self.health.set(if is_serving { ServingStatus::Serving } else { ServingStatus::NotServing }).await;
+        self.health.update(Some(is_serving)).await;
+    }
+
+    /// Tells the health service whenever the cluster is lost or found. Works until it is dropped.
+    pub(crate) async fn follow_cluster(self) {
+        loop {
+            self.broker.until_cluster_is_lost().await;
+            self.health.update(None).await;
+            self.broker.until_cluster_is_found().await;
+            self.health.update(None).await;
+        }
     }
 }
 
 /// The status that the health service reports.
 #[derive(Clone)]
-struct Health(HealthReporter);
+struct Health {
+    reporter: HealthReporter,
+    broker: Broker,
+    /// Locked during an update, so that the last one wins.
+    is_ready: Arc<tokio::sync::Mutex<bool>>,
+}
 
 impl Health {
-    async fn set(&self, status: ServingStatus) {
-        for service in ["", ApiServer::<ApiService>::NAME] {
-            self.0.set_service_status(service, status).await;
-        }
+    /// `is_ready_now` is `None` if only the cluster has come or gone.
+    async fn update(&self, is_ready_now: Option<bool>) {
+        let status = |is_serving| if is_serving { ServingStatus::Serving } else { ServingStatus::NotServing };
+        let mut is_ready = self.is_ready.lock().await;
+        *is_ready = is_ready_now.unwrap_or(*is_ready);
+        // Liveness probes ask for the empty name, and a restart does not bring the cluster back.
+        self.reporter.set_service_status("", status(*is_ready)).await;
+        let serves_api = *is_ready && !self.broker.has_lost_cluster();
+        self.reporter.set_service_status(ApiServer::<ApiService>::NAME, status(serves_api)).await;
     }
 }
 
@@ -155,7 +177,12 @@ impl Serve for GrpcServer {
         // Each connection has its own token, so that its calls do not compete with other connections for the token's
         // lock.
         let stopping = lifetime.stopping.child_token();
+        let insistence = Insistence::default();
         let service = service_fn(|mut request: Request<Incoming>| {
+            let has_lost_cluster = self.broker.has_lost_cluster();
+            if has_lost_cluster {
+                request.extensions_mut().insert(insistence.clone());
+            }
             request.extensions_mut().insert(ConnectionId::new(connection_number, &open));
             if request.uri().authority().is_some_and(|dialed| self.alternate_addresses.contains(dialed)) {
                 request.extensions_mut().insert(self.alternate_addresses.clone());
@@ -174,11 +201,17 @@ impl Serve for GrpcServer {
             });
             // The future is large, and is moved several times on its way into a task.
             Box::pin(async move {
-                let (call, request) = match call {
-                    Ok(call) => call,
-                    Err(refusal) => return Ok(status::refused(refusal).into_http()),
+                let mut response = match call {
+                    Ok((_, request)) if has_lost_cluster && lost_cluster::requires_cluster(request.headers()) => {
+                        lost_cluster::refusal().into_http()
+                    }
+                    Ok((call, request)) => call.answer(request, hold).await?,
+                    Err(refusal) => status::refused(refusal).into_http(),
                 };
-                call.answer(request, hold).await
+                if has_lost_cluster {
+                    response.headers_mut().insert(CLUSTER, HeaderValue::from_static(CLUSTER_LOST));
+                }
+                Ok::<_, Infallible>(response)
             })
         });
         let calls = TaskTracker::new();
@@ -190,7 +223,7 @@ impl Serve for GrpcServer {
             biased;
             end = flusher.run(lifetime.until_dismissed(&gate_session, &throttle, served, &calls)) => end,
             // Calls that wait for a hung disk would never end. Later connections stay, so that operators can ask.
-            () = self.broker.until_next_out_of_service() => return,
+            () = self.broker.until_clients_must_leave() => return,
         };
         if let Err(error) = end {
             // Clients disconnect all the time, so this is not worth a warning.

@@ -40,11 +40,13 @@ impl ApiService {
     }
 
     async fn on_subscribe(&self, Call { caller, request }: Call<api::SubscribeRequest>) -> Result<Messages, Status> {
+        let insisted = self.check_insistence(&request);
         let subscribe = convert::subscribe(request.into_inner()).map_err(|error| status::invalid(&error))?;
         let (guard, subscribe) = DeliveryGuard::admit(&caller, subscribe)?;
         let subscription =
             self.broker.reading().subscribe(subscribe).await.map_err(|error| status::subscribe(&error))?;
-        Ok(Messages::new(subscription, guard))
+        // Any other refusal tells the client more.
+        insisted.map(|()| Messages::new(subscription, guard))
     }
 }
 

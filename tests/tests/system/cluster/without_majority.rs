@@ -2,13 +2,18 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::StreamExt as _;
 use liftbridge_tests::admin::{Ran, admin};
 use liftbridge_tests::api::{
     assert_refused, connect, metadata, open, publish, read_committed, subscribe, values, wire,
 };
 use liftbridge_tests::cluster::Cluster;
-use liftbridge_tests::server::{Options, Server, within};
+use liftbridge_tests::server::{Options, Server, next_check, within};
 use tonic::Code;
+use tonic::transport::Endpoint;
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::health_client::HealthClient;
 
 use super::{STREAM, assert_kept, publish_through, replicated};
 
@@ -73,6 +78,53 @@ async fn what_needs_a_majority_is_refused_in_time_by_the_one_that_is_left() {
     let (mut cluster, alone, _) = left_alone().await;
     assert_names_the_missing(&cluster, &alone).await;
     assert_lists_only(&alone, cluster.member(&alone).running()).await;
+}
+
+/// What the health service says about this name, on a new connection.
+async fn health_of(server: &Server, service: &str) -> Option<ServingStatus> {
+    let channel = Endpoint::from_shared(format!("http://{}", server.grpc)).ok()?.connect().await.ok()?;
+    let answer = HealthClient::new(channel).check(HealthCheckRequest { service: service.to_owned() }).await;
+    Some(answer.ok()?.into_inner().status())
+}
+
+#[tokio::test]
+async fn the_one_that_is_left_sends_clients_away_and_serves_those_that_insist() {
+    let (mut cluster, alone, acked) = left_alone().await;
+    let server = cluster.member(&alone).running();
+    within("a lost cluster", async {
+        while health_of(server, "proto.API").await != Some(ServingStatus::NotServing) {
+            next_check().await;
+        }
+    })
+    .await;
+    assert_eq!(health_of(server, "").await, Some(ServingStatus::Serving));
+
+    let leader_in = |told: &wire::FetchMetadataResponse| {
+        let stream = told.stream_metadata.iter().find(|stream| stream.name == STREAM).expect("the stream");
+        stream.partitions[&0].leader.clone()
+    };
+    let mut client = connect(server).await;
+    let first = client.fetch_metadata(wire::FetchMetadataRequest::default()).await.expect("the first is answered");
+    assert_eq!(first.metadata().get("liftbridge-cluster").expect("a mark"), "lost");
+    assert_eq!(leader_in(first.get_ref()), "");
+    let refusal = "this server has lost its cluster: ask another server, or keep asking this one";
+    assert_refused(open(&mut client, subscribe(STREAM, 0)).await, Code::Unavailable, refusal);
+    let insisted = within("an answer", async {
+        loop {
+            match metadata(&mut client).await {
+                Ok(told) => break told,
+                Err(_) => next_check().await,
+            }
+        }
+    });
+    assert_eq!(leader_in(&insisted.await), alone);
+    open(&mut client, subscribe(STREAM, 0)).await.expect("the client has insisted");
+
+    let rust_client = liftbridge_client::Client::builder([server.grpc.to_string()]).connect().await.expect("a client");
+    let from_start = liftbridge_client::Subscribe::new(STREAM).start(liftbridge_client::Start::Earliest);
+    let mut messages = rust_client.subscribe(from_start).await.expect("the Rust client insists");
+    let oldest = within("a message", messages.next()).await.expect("no end").expect("no error");
+    assert_eq!(oldest.value, acked[0]);
 }
 
 #[tokio::test]

@@ -316,3 +316,13 @@ def test_the_tables_of_contents_of_level_9_stay_readable(folder, new):
     copytree(ROOT / "tests" / "fixtures" / "tables-v9", folder.settings["storage.tiered.remote.path"], dirs_exist_ok=True)
     new.admin("restore", "--from", folder.url, "--yes")
     assert offsets(new) == list(range(4))
+
+
+def test_a_backup_names_the_partition_without_a_leader(new_cluster, folder):
+    cluster = new_cluster(folder.settings).start()
+    cluster.a.admin("streams", "create", "single", "--partitions", "3", "--replication-factor", "1")
+    leaders = [partition["leader"] for partition in cluster.a.shown("streams", "describe", "single")["partitions"]]
+    cluster.c.stop()
+
+    named = f"partition {leaders.index('c')} of stream `single` has no leader"
+    wait_until(lambda: named in refusal(cluster.a, "backup", "create", "monday"), "the name of the partition")

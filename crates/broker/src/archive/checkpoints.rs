@@ -76,11 +76,9 @@ impl Node {
             };
             gap = gap.or(trouble.map(|trouble| format!("server `{id}`: {trouble}")));
         }
-        let older = state.streams().iter().filter(|stream| stream.id.get() < request.get());
-        let mut partitions = older.flat_map(|stream| &stream.partitions);
-        let has_moved =
-            gap.is_none() && partitions.any(|it| it.leader.is_none() || it.leader_epoch.get() > request.get());
-        let gap = gap.or_else(|| has_moved.then(|| "a partition has no leader, or its leader has changed".to_owned()));
+        let leader_gap = leader_gap(&state, request);
+        let has_moved = gap.is_none() && leader_gap.is_some();
+        let gap = gap.or(leader_gap);
         Some(Checkpoint { catalogue: catalogue(&state, index, time), gap, has_moved })
     }
 
@@ -137,6 +135,26 @@ impl Node {
         let count = HISTORY.as_secs() / self.replicas.archive.config.interval.as_secs().max(1);
         usize::try_from(count.clamp(2, CATALOGUES_MAX)).unwrap_or(usize::MAX)
     }
+}
+
+/// Names a partition that no leader may have uploaded in the round of this request. One without a leader comes first,
+/// because another attempt does not help there.
+fn leader_gap(state: &ClusterState, request: LogIndex) -> Option<String> {
+    let mut changed = None;
+    for stream in state.streams().iter().filter(|stream| stream.id.get() < request.get()) {
+        for (number, partition) in stream.numbered_partitions() {
+            let name = &stream.name;
+            if partition.leader.is_none() {
+                return Some(format!(
+                    "partition {number} of stream `{name}` has no leader: see `partitions explain {name} {number}`"
+                ));
+            }
+            if changed.is_none() && partition.leader_epoch.get() > request.get() {
+                changed = Some(format!("the leader of partition {number} of stream `{name}` has changed: try again"));
+            }
+        }
+    }
+    changed
 }
 
 /// The catalogue without the mounts that follow another cluster. That cluster keeps their objects.

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::layout::{FILL_PERCENT_MAX, Layout};
-use super::servers::ServerNumber;
+use super::servers::{Server, ServerNumber};
 use crate::state::MoveReason;
 
 /// Moves the replicas of dead and drained servers to others. A replica stays if no server can take it.
@@ -80,7 +80,7 @@ fn successor(layout: &Layout<'_>, at: usize, others: &[ServerNumber]) -> Option<
     choices.min_by_key(|it| servers.neighbours(*it, others))
 }
 
-/// Moves the largest replicas from disks that are beyond the limit to disks with room.
+/// Moves the largest replicas from disks that are beyond the limit to the emptiest disks with room.
 pub(super) fn relieve_disks(layout: &mut Layout<'_>) {
     let roomy_percent = layout.roomy_percent();
     for from in layout.servers.all() {
@@ -105,9 +105,18 @@ pub(super) fn relieve_disks(layout: &mut Layout<'_>) {
                 servers[*to].stays_within(roomy_percent, entry.bytes)
                     && servers.keeps_racks_apart(&entry.replicas, from, *to)
             };
-            if let Some(to) = roomy.iter().copied().filter(fits).min_by_key(|to| servers[*to].bytes) {
+            // The bytes of replicas only break ties, because disks differ in size, and other files take space too.
+            let fullness = |to: &ServerNumber| (used_permille(&servers[*to], entry.bytes), servers[*to].bytes);
+            if let Some(to) = roomy.iter().copied().filter(fits).min_by_key(fullness) {
                 layout.shift(at, from, to, MoveReason::DiskSpace);
             }
         }
     }
+}
+
+/// How full the server's disk is with `added_bytes` more. A disk of unknown size counts as the fullest.
+fn used_permille(server: &Server, added_bytes: u64) -> u128 {
+    let Some(space) = server.disk.space else { return u128::MAX };
+    let used_bytes = u128::from(space.used_bytes) + u128::from(added_bytes);
+    (used_bytes * 1000).checked_div(space.capacity_bytes.into()).unwrap_or(u128::MAX)
 }

@@ -126,6 +126,19 @@ fn a_filling_disk_is_relieved_and_gets_no_new_stream() {
 }
 
 #[test]
+fn a_filling_disk_is_relieved_to_the_emptiest_disks_whatever_their_replicas_take() {
+    let mut cluster = Cluster::in_racks("---");
+    cluster.create("s", 30, 1);
+    cluster.join("--");
+    for (id, used) in [("1", 90), ("2", 26), ("3", 18), ("4", 78)] {
+        cluster.set_disk(id, disk(used * GIB, 100 * GIB));
+    }
+    let options = PlanOptions { goal: Goal::Safety, ..sized(&cluster, |_| GIB) };
+    reach(&mut cluster, &options);
+    assert_eq!(hosted(&cluster), [0, 11, 19, 0, 0], "the last two have no replica, but little or unknown room");
+}
+
+#[test]
 fn servers_whose_disks_are_all_beyond_the_limit_still_become_even() {
     let mut cluster = Cluster::in_racks("-");
     cluster.create("s", 4, 1);

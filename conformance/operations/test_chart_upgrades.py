@@ -1,4 +1,4 @@
-"""What the Helm chart does so that an upgrade stops one server at a time, and the identity of its pods."""
+"""What the Helm chart does in an upgrade and without a majority, and the identity of its pods."""
 
 import json
 import os
@@ -8,7 +8,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import httpx
 import pytest
 from server import run, wait_until
-from test_packages import CHART, by_kind, template
+from test_packages import ALL_VALUES, CHART, Pods, answers, by_kind, template
 
 RESOURCES = {
     "v1": {"pods": "Pod", "secrets": "Secret", "services": "Service", "configmaps": "ConfigMap"},
@@ -63,6 +63,8 @@ def upgraded(readiness, tmp_path, *options):
         ("nyy", [], "OnDelete"),
         ("y-y", [], "OnDelete"),
         ("yyn", [], "RollingUpdate"),
+        ("nnn", [], "OnDelete"),
+        ("n", [], "RollingUpdate"),
         ("nyy", ["--set=restartWhileDown=true"], "RollingUpdate"),
     ],
 )
@@ -89,6 +91,34 @@ def test_a_restarted_server_is_ready_only_with_its_replicas_in_sync(new_cluster,
         wait_until(lambda: probe.get("/ready?catch_up=600").status_code == 200, "the readiness")
         assert all("b" in it["isr"] for it in cluster.b.shown("streams", "describe", "orders")["partitions"])
         assert probe.get("/ready?catch_up=soon").status_code == 400
+
+
+def test_clients_have_a_service_for_all_servers_and_one_for_those_that_are_ready():
+    objects = by_kind(template(ALL_VALUES))
+    assert objects["Service"]["spec"] == objects["Ready"]["spec"] | {"publishNotReadyAddresses": True}
+    assert "publishNotReadyAddresses" not in objects["Ready"]["spec"]
+    assert [port["name"] for port in objects["Ready"]["spec"]["ports"]] == ["api", "http", "kafka"]
+    assert "unhealthyPodEvictionPolicy" not in objects["PodDisruptionBudget"]["spec"]
+
+
+def test_a_server_without_a_majority_fails_no_probe_that_restarts_it(new_server):
+    [container] = by_kind(template({}))["StatefulSet"]["spec"]["template"]["spec"]["containers"]
+    probes = {name: it["httpGet"]["path"] for name, it in container.items() if name.endswith("Probe")}
+    readiness = probes.pop("readinessProbe")
+    pods = Pods(new_server)
+    survivor = pods.apply({})
+    survivor.create("weather")
+    for server in pods.servers.values():
+        if server is not survivor:
+            server.kill()
+
+    wait_until(lambda: not answers(survivor, readiness), "the end of the readiness")
+
+    assert probes and all(answers(survivor, path) for path in probes.values())
+    # This is the health check of the Compose files.
+    local = [survivor.programs / "liftbridge-admin", "--local", survivor.directory / "data"]
+    assert b"weather" in run(*local, "streams", "list")
+    pods.apply({})
 
 
 def test_the_pods_get_an_identity_of_their_own():

@@ -70,9 +70,13 @@ def template(values, chart=CHART):
 
 
 def by_kind(manifests):
-    """The objects by their kind. Of the two Services, the one without an address has the key `Peers`."""
-    objects = filter(None, yaml.safe_load_all(manifests))
-    return {"Peers" if it.get("spec", {}).get("clusterIP") == "None" else it["kind"]: it for it in objects}
+    """The objects by their kind. Two of the Services have the keys `Peers` and `Ready`, after their names."""
+
+    def key(it):
+        suffix = it["metadata"]["name"].rpartition("-")[2]
+        return suffix.title() if it["kind"] == "Service" and suffix in ("peers", "ready") else it["kind"]
+
+    return {key(it): it for it in filter(None, yaml.safe_load_all(manifests))}
 
 
 def start_with_file(server, text, variables):
@@ -152,7 +156,8 @@ def test_prometheus_gets_the_alerts_and_scrapes_each_pod_once():
     assert objects["PrometheusRule"]["spec"] == yaml.safe_load((OPS / "alerts.yml").read_text())
     monitor = objects["ServiceMonitor"]["spec"]
     wanted = monitor["selector"]["matchLabels"].items()
-    assert [kind for kind in ("Service", "Peers") if wanted <= objects[kind]["metadata"]["labels"].items()] == ["Peers"]
+    services = ("Service", "Ready", "Peers")
+    assert [kind for kind in services if wanted <= objects[kind]["metadata"]["labels"].items()] == ["Peers"]
     [endpoint] = monitor["endpoints"]
     assert endpoint["port"] in [port["name"] for port in objects["Peers"]["spec"]["ports"]]
     assert endpoint["relabelings"] == [{"targetLabel": "job", "replacement": "liftbridge/shop/lb"}]
@@ -387,7 +392,7 @@ def test_the_packed_chart_has_the_alerts_and_the_manifests_have_no_secret(dist):
         assert package.getmember("liftbridge/alerts.yml").isfile()
     assert by_kind(template(MONITORING, only(dist, "*.tgz")))["PrometheusRule"]["spec"]["groups"]
     kinds = by_kind(only(dist, "*-kubernetes.yaml").read_text()).keys()
-    assert kinds == {"ConfigMap", "Peers", "PodDisruptionBudget", "Service", "StatefulSet"}
+    assert kinds == {"ConfigMap", "Peers", "PodDisruptionBudget", "Ready", "Service", "StatefulSet"}
 
 
 def test_the_manifests_fit_the_schemas_of_kubernetes(dist, tmp_path):
@@ -396,7 +401,7 @@ def test_the_manifests_fit_the_schemas_of_kubernetes(dist, tmp_path):
         return attempt("kubernetes-validate", "--strict", "-k", "1.34", tmp_path / "manifests.yaml")
 
     plain = only(dist, "*-kubernetes.yaml").read_bytes()
-    for manifests, count in [(plain, 5), (template({}), 6), (template(ALL_VALUES), 5)]:
+    for manifests, count in [(plain, 6), (template({}), 7), (template(ALL_VALUES), 6)]:
         result = validate(manifests)
         assert (result.returncode, result.stdout.count(b"passed")) == (0, count), result.stdout
     assert validate(plain.replace(b"enableServiceLinks", b"enableServiceLink")).returncode != 0
@@ -443,7 +448,7 @@ def kubernetes(dist, tmp_path):
 def test_a_real_api_server_accepts_the_chart_and_an_upgrade_keeps_the_secret(dist, kubernetes):
     apply = ["kubectl", "apply", "--dry-run=server", "--warnings-as-errors", "--filename=-"]
     for manifests in [only(dist, "*-kubernetes.yaml").read_bytes(), template(ALL_VALUES)]:
-        assert run(*apply, input=manifests, env=kubernetes).count(b"created") == 5
+        assert run(*apply, input=manifests, env=kubernetes).count(b"created") == 6
 
     def secret_after(*arguments):
         run("helm", "upgrade", "--install", "lb", only(dist, "*.tgz"), *arguments, env=kubernetes)

@@ -46,7 +46,7 @@ serviceAccount:
 # How probes and Prometheus reach the HTTP port. It must be `https` if `config` turns TLS on for HTTP.
 httpScheme: http
 
-# More ports of the Service for clients, such as {name: kafka, port: 9092}.
+# More ports of the Services for clients, such as {name: kafka, port: 9092}.
 extraPorts: []
 
 # These have the form of the same fields of a pod or a container.

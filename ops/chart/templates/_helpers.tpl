@@ -14,6 +14,18 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 {{- end -}}
 
+{{/* The pods and ports of both Services for clients. */}}
+{{- define "liftbridge.clientService" -}}
+selector:
+  {{- include "liftbridge.selector" . | nindent 2 }}
+ports:
+  - {name: api, port: 9292, targetPort: api}
+  - {name: http, port: 9293, targetPort: http}
+  {{- range .Values.extraPorts }}
+  - {name: {{ .name | quote }}, port: {{ int .port }}}
+  {{- end }}
+{{- end -}}
+
 {{/* The dotted names of the settings in `.values`, each between spaces. The server accepts nested names, too. */}}
 {{- define "liftbridge.settingNames" -}}
 {{- range $key, $value := .values -}}
@@ -34,12 +46,12 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 
 {{/*
 The pods that are down, if a rolling update would stop another server beside them. With `Parallel`, Kubernetes begins at
-the last pod without a look at the others. So that one may be down, and so may all.
+the last pod without a look at the others. So only that one may be down. If no pod is ready, the last one may be
+the only server that still serves reads. After a restart it would wait for a majority, and the update would wait for it.
 */}}
 {{- define "liftbridge.podsDown" -}}
 {{- $name := include "liftbridge.name" . -}}
 {{- $down := list -}}
-{{- $up := list -}}
 {{- $last := "" -}}
 {{- if and .Release.IsUpgrade (not .Values.restartWhileDown) -}}
 {{- $running := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) -}}
@@ -50,14 +62,12 @@ the last pod without a look at the others. So that one may be down, and so may a
 {{- range dig "status" "conditions" list $pod -}}
 {{- $isReady = or $isReady (and (eq .type "Ready") (eq .status "True")) -}}
 {{- end -}}
-{{- if and $isReady (not (dig "metadata" "deletionTimestamp" "" $pod)) -}}
-{{- $up = append $up $last -}}
-{{- else -}}
+{{- if or (not $isReady) (dig "metadata" "deletionTimestamp" "" $pod) -}}
 {{- $down = append $down $last -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}
-{{- if and $up (without $down $last) -}}
+{{- if without $down $last -}}
 {{- join " " $down -}}
 {{- end -}}
 {{- end -}}

@@ -6,7 +6,7 @@ metadata:
   labels:
     {{- merge (include "liftbridge.labels" . | fromYaml) .Values.serviceMonitor.labels | toYaml | nindent 4 }}
 spec:
-  # Both Services lead to the same pods. With both, every sum would be doubled.
+  # All Services lead to the same pods. With more than one, every sum would be too large.
   selector:
     matchLabels:
       {{- include "liftbridge.selector" . | nindent 6 }}

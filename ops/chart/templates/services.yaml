@@ -7,14 +7,19 @@ metadata:
   labels:
     {{- include "liftbridge.labels" . | nindent 4 }}
 spec:
-  selector:
-    {{- include "liftbridge.selector" . | nindent 4 }}
-  ports:
-    - {name: api, port: 9292, targetPort: api}
-    - {name: http, port: 9293, targetPort: http}
-    {{- range .Values.extraPorts }}
-    - {name: {{ .name | quote }}, port: {{ int .port }}}
-    {{- end }}
+  # Without a majority no server is ready, but each still serves reads and says what is wrong.
+  publishNotReadyAddresses: true
+  {{- include "liftbridge.clientService" . | nindent 2 }}
+---
+# This Service leaves out servers that are down or cut off. Kubernetes cannot fall back on them if none is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-ready
+  labels:
+    {{- include "liftbridge.labels" . | nindent 4 }}
+spec:
+  {{- include "liftbridge.clientService" . | nindent 2 }}
 ---
 # This Service gives each pod a name in DNS.
 apiVersion: v1

@@ -112,6 +112,8 @@ spec:
             {{- end }}
             periodSeconds: 5
             timeoutSeconds: 3
+            # A server that is cut off leaves the Service of ready servers after two probes.
+            failureThreshold: 2
           # This probe asks only whether the process answers. A restart mends neither a partition nor a majority.
           livenessProbe:
             httpGet: {path: /health, port: http, scheme: {{ upper .Values.httpScheme }}}

@@ -18,12 +18,13 @@ tests:
       - {series: 'liftbridge_disk_full{job="liftbridge", instance="a"}', values: 0+0x60}
       - {series: 'liftbridge_disk_size_bytes{job="liftbridge", instance="a"}', values: 1000+0x60}
       - {series: 'liftbridge_disk_free_bytes{job="liftbridge", instance="a"}', values: 1000-10x20 800+0x39}
-      - series: 'liftbridge_request_latency_seconds_count{job="liftbridge", rpc="Publish", code="ok"}'
-        values: 0+1000x60
-      - series: 'liftbridge_request_latency_seconds_count{job="liftbridge", rpc="Publish", code="unavailable"}'
-        values: 0+5x60
-      - series: 'liftbridge_request_latency_seconds_count{job="liftbridge", rpc="Publish", code="not_found"}'
-        values: 0+100x60
+      - {series: 'liftbridge_publishes_total{job="liftbridge", protocol="grpc", outcome="ok"}', values: 0+1000x60}
+      - {series: 'liftbridge_publishes_total{job="liftbridge", protocol="grpc", outcome="failed"}', values: 0+5x60}
+      - {series: 'liftbridge_publishes_total{job="liftbridge", protocol="mqtt", outcome="ok"}', values: 0+0x60}
+      - {series: 'liftbridge_publishes_total{job="liftbridge", protocol="mqtt", outcome="failed"}', values: 0+0x60}
+      - {series: 'liftbridge_cut_off{job="liftbridge", instance="a"}', values: 0+0x10 1 0+0x48}
+      - {series: 'liftbridge_peer_links_broken{job="liftbridge", instance="a"}', values: 0+0x10 1 0+0x48}
+      - {series: 'liftbridge_partitions_below_min_isr{job="liftbridge", instance="a"}', values: 0+0x11 2 0+0x47}
       - series: 'liftbridge_consumer_group_lag_seconds{job="liftbridge", group="billing", stream="orders"}'
         values: 0+60x10 5+0x49
       - {series: 'liftbridge_certificate_expiry_timestamp_seconds{job="liftbridge"}', values: 1382400+0x60}
@@ -91,6 +92,62 @@ tests:
               summary: Messages have fewer copies than their streams ask for.
               description: 7 partitions of liftbridge lack in-sync replicas.
               runbook_url: docs/alerts.md#liftbridgereplicasmissing
+
+  - name: a broken link leaves partitions below their minimum, also on a server that does not show `cut_off`
+    interval: 1m
+    input_series:
+      - {series: 'liftbridge_cut_off{job="liftbridge", instance="a"}', values: 0+0x5}
+      - {series: 'liftbridge_partitions_below_min_isr{job="liftbridge", instance="a"}', values: 2+0x5}
+      - {series: 'liftbridge_partitions_below_min_isr{job="liftbridge", instance="b"}', values: 1+0x5}
+      - {series: 'liftbridge_peer_links_broken{job="liftbridge", instance="a"}', values: 1+0x5}
+      - {series: 'liftbridge_peer_links_broken{job="liftbridge", instance="b"}', values: 1+0x5}
+    alert_rule_test:
+      - alertname: LiftbridgeBelowMinimum
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: page, job: liftbridge}
+            exp_annotations:
+              summary: Partitions have too few in-sync replicas to commit messages.
+              description: 3 partitions of liftbridge are below their minimum of in-sync replicas.
+              runbook_url: docs/alerts.md#liftbridgebelowminimum
+      - alertname: LiftbridgePeerLinkBroken
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: liftbridge}
+            exp_annotations:
+              summary: Running servers cannot reach each other.
+              description: 1 links between servers of liftbridge are broken.
+              runbook_url: docs/alerts.md#liftbridgepeerlinkbroken
+
+  - name: a server is cut off, and what it last knew raises no other alert
+    interval: 1m
+    input_series:
+      - {series: 'liftbridge_controller{job="liftbridge", instance="a"}', values: 1+0x30}
+      - {series: 'liftbridge_cut_off{job="liftbridge", instance="a"}', values: 0+0x30}
+      - {series: 'liftbridge_cut_off{job="liftbridge", instance="b"}', values: 1+0x30}
+      - {series: 'liftbridge_partitions_leaderless{job="liftbridge", instance="b"}', values: 1+0x30}
+      - {series: 'liftbridge_partitions_below_min_isr{job="liftbridge", instance="b"}', values: 1+0x30}
+      - {series: 'liftbridge_partitions_under_replicated{job="liftbridge", instance="b"}', values: 1+0x30}
+      - {series: 'liftbridge_partition_awaited_offsets{job="liftbridge", instance="b"}', values: 1+0x30}
+      - {series: 'liftbridge_peer_links_broken{job="liftbridge", instance="b"}', values: 1+0x30}
+      - {series: 'liftbridge_transactions_overdue{job="liftbridge", instance="b"}', values: 1+0x30}
+      - {series: 'liftbridge_consumer_group_lag_seconds{job="liftbridge", instance="b"}', values: 0+60x30}
+      - {series: 'liftbridge_queue_backlog_age_seconds{job="liftbridge", instance="b"}', values: 0+60x30}
+      - {series: 'liftbridge_link_lag_seconds{job="liftbridge", instance="b"}', values: 0+60x30}
+      - {series: 'liftbridge_link_up{job="liftbridge", instance="b"}', values: 0+0x30}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS[1h]))
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="LiftbridgeServerCutOff"}', value: 2}]
+    alert_rule_test:
+      - alertname: LiftbridgeServerCutOff
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: liftbridge, instance: b}
+            exp_annotations:
+              summary: A server runs, but has lost its cluster.
+              description: "No controller answers b: `liftbridge_cut_off` is 1."
+              runbook_url: docs/alerts.md#liftbridgeservercutoff
 
   - name: a partition waits for lost messages
     interval: 1m
@@ -193,23 +250,28 @@ tests:
               description: 3 replicas on b are offline or damaged.
               runbook_url: docs/alerts.md#liftbridgestoragefault
 
-  - name: single messages and batches fail
+  - name: publishes of two protocols fail, and a busy third one does not hide that
     interval: 1m
     input_series:
-      - series: 'liftbridge_request_latency_seconds_count{job="liftbridge", rpc="PublishAsync", code="ok"}'
-        values: 0+950x10
-      - series: 'liftbridge_request_latency_seconds_count{job="liftbridge", rpc="Publish", code="unavailable"}'
-        values: 0+20x10
-      - series: 'liftbridge_request_latency_seconds_count{job="liftbridge", rpc="Append", code="resource_exhausted"}'
-        values: 0+30x10
+      - {series: 'liftbridge_publishes_total{job="liftbridge", protocol="kafka", outcome="ok"}', values: 0+950x10}
+      - {series: 'liftbridge_publishes_total{job="liftbridge", protocol="kafka", outcome="failed"}', values: 0+50x10}
+      - {series: 'liftbridge_publishes_total{job="liftbridge", protocol="mqtt", outcome="ok"}', values: 0+0x10}
+      - {series: 'liftbridge_publishes_total{job="liftbridge", protocol="mqtt", outcome="failed"}', values: 0+2x10}
+      - {series: 'liftbridge_publishes_total{job="liftbridge", protocol="nats", outcome="ok"}', values: 0+900000x10}
+      - {series: 'liftbridge_publishes_total{job="liftbridge", protocol="nats", outcome="failed"}', values: 0+0x10}
     alert_rule_test:
       - alertname: LiftbridgePublishFails
         eval_time: 10m
         exp_alerts:
-          - exp_labels: {severity: page, job: liftbridge}
+          - exp_labels: {severity: page, job: liftbridge, protocol: kafka}
             exp_annotations:
               summary: Publishes fail.
-              description: 5% of the gRPC publishes to liftbridge fail.
+              description: 5% of the publishes to liftbridge by kafka fail.
+              runbook_url: docs/alerts.md#liftbridgepublishfails
+          - exp_labels: {severity: page, job: liftbridge, protocol: mqtt}
+            exp_annotations:
+              summary: Publishes fail.
+              description: 100% of the publishes to liftbridge by mqtt fail.
               runbook_url: docs/alerts.md#liftbridgepublishfails
 
   - name: a group has stopped, and two servers keep its positions

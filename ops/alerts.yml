@@ -1,5 +1,6 @@
 # Prometheus rules for Liftbridge. docs/alerts.md says what to do about each alert.
 # Scrape each cluster as a job of its own, with a name that begins with `liftbridge`.
+# A server that is cut off shows the cluster as it last knew it. So rules about the whole cluster leave it out.
 groups:
   - name: liftbridge
     rules:
@@ -11,6 +12,25 @@ groups:
           summary: A Liftbridge server does not answer.
           description: "Prometheus cannot scrape {{ $labels.instance }}: `up` is {{ $value }}."
           runbook_url: docs/alerts.md#liftbridgeserverdown
+
+      # The other servers take over its work. If all servers are cut off, `LiftbridgeNoController` pages.
+      - alert: LiftbridgeServerCutOff
+        expr: liftbridge_cut_off == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A server runs, but has lost its cluster.
+          description: "No controller answers {{ $labels.instance }}: `liftbridge_cut_off` is {{ $value }}."
+          runbook_url: docs/alerts.md#liftbridgeservercutoff
+
+      - alert: LiftbridgePeerLinkBroken
+        expr: max by (job) (liftbridge_peer_links_broken unless on (job, instance) liftbridge_cut_off == 1) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: Running servers cannot reach each other.
+          description: "{{ $value }} links between servers of {{ $labels.job }} are broken."
+          runbook_url: docs/alerts.md#liftbridgepeerlinkbroken
 
       # If all servers are down, `liftbridge_controller` has no series. The second line covers that.
       - alert: LiftbridgeNoController
@@ -25,7 +45,7 @@ groups:
           runbook_url: docs/alerts.md#liftbridgenocontroller
 
       - alert: LiftbridgeNoLeader
-        expr: sum by (job) (liftbridge_partitions_leaderless) > 0
+        expr: sum by (job) (liftbridge_partitions_leaderless unless on (job, instance) liftbridge_cut_off == 1) > 0
         for: 1m
         labels: {severity: page}
         annotations:
@@ -33,8 +53,20 @@ groups:
           description: "{{ $value }} partitions of {{ $labels.job }} have no leader."
           runbook_url: docs/alerts.md#liftbridgenoleader
 
+      - alert: LiftbridgeBelowMinimum
+        expr: sum by (job) (liftbridge_partitions_below_min_isr unless on (job, instance) liftbridge_cut_off == 1) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: Partitions have too few in-sync replicas to commit messages.
+          description: "{{ $value }} partitions of {{ $labels.job }} are below their minimum of in-sync replicas."
+          runbook_url: docs/alerts.md#liftbridgebelowminimum
+
       - alert: LiftbridgeMessagesMissing
-        expr: max by (job, stream, partition, offsets, lost_by, waits_for) (liftbridge_partition_awaited_offsets) > 0
+        expr: >-
+          max by (job, stream, partition, offsets, lost_by, waits_for) (
+            liftbridge_partition_awaited_offsets unless on (job, instance) liftbridge_cut_off == 1
+          ) > 0
         for: 1m
         labels: {severity: page}
         annotations:
@@ -48,7 +80,7 @@ groups:
           runbook_url: docs/alerts.md#liftbridgemessagesmissing
 
       - alert: LiftbridgeReplicasMissing
-        expr: sum by (job) (liftbridge_partitions_under_replicated) > 0
+        expr: sum by (job) (liftbridge_partitions_under_replicated unless on (job, instance) liftbridge_cut_off == 1) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -81,31 +113,32 @@ groups:
           runbook_url: docs/alerts.md#liftbridgestoragefault
 
       - alert: LiftbridgeTransactionHangs
-        expr: liftbridge_transactions_overdue > 0
+        expr: liftbridge_transactions_overdue > 0 unless on (job, instance) liftbridge_cut_off == 1
         labels: {severity: page}
         annotations:
           summary: A transaction has not ended after its time-out, and holds readers back.
           description: "{{ $value }} transactions that {{ $labels.instance }} coordinates are overdue."
           runbook_url: docs/alerts.md#liftbridgetransactionhangs
 
-      # Codes such as `not_found` are mistakes of a client, so they do not count.
+      # Each protocol counts by itself, so that a busy one does not hide the failures of another.
       - alert: LiftbridgePublishFails
         expr: >-
-          sum by (job) (rate(liftbridge_request_latency_seconds_count{
-            rpc=~"Publish.*|Append",
-            code=~"unavailable|internal|deadline_exceeded|resource_exhausted|data_loss|unknown"
-          }[5m]))
-          / sum by (job) (rate(liftbridge_request_latency_seconds_count{rpc=~"Publish.*|Append"}[5m]))
+          sum by (job, protocol) (rate(liftbridge_publishes_total{outcome="failed"}[5m]))
+          / sum by (job, protocol) (rate(liftbridge_publishes_total[5m]))
           > 0.01
         for: 5m
         labels: {severity: page}
         annotations:
           summary: Publishes fail.
-          description: "{{ $value | humanizePercentage }} of the gRPC publishes to {{ $labels.job }} fail."
+          description: >-
+            {{ $value | humanizePercentage }} of the publishes to {{ $labels.job }} by {{ $labels.protocol }} fail.
           runbook_url: docs/alerts.md#liftbridgepublishfails
 
       - alert: LiftbridgeGroupBehind
-        expr: max by (job, group, protocol, stream) (liftbridge_consumer_group_lag_seconds) > 300
+        expr: >-
+          max by (job, group, protocol, stream) (
+            liftbridge_consumer_group_lag_seconds unless on (job, instance) liftbridge_cut_off == 1
+          ) > 300
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -163,7 +196,9 @@ groups:
 
       - alert: LiftbridgeQueueBehind
         expr: >-
-          max by (job, queue, stream) (liftbridge_queue_backlog_age_seconds) > 300
+          max by (job, queue, stream) (
+            liftbridge_queue_backlog_age_seconds unless on (job, instance) liftbridge_cut_off == 1
+          ) > 300
           unless max by (job, queue, stream) (liftbridge_queue_paused) == 1
         for: 10m
         labels: {severity: warning}
@@ -237,7 +272,10 @@ groups:
           runbook_url: docs/alerts.md#liftbridgemqttmissesmessages
 
       - alert: LiftbridgeLinkDown
-        expr: count by (job, link) (min by (job, link, stream) (liftbridge_link_up) == 0)
+        expr: >-
+          count by (job, link) (
+            min by (job, link, stream) (liftbridge_link_up unless on (job, instance) liftbridge_cut_off == 1) == 0
+          )
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -246,7 +284,9 @@ groups:
           runbook_url: docs/alerts.md#liftbridgelinkdown
 
       - alert: LiftbridgeLinkBehind
-        expr: max by (job, link, stream) (liftbridge_link_lag_seconds) > 300
+        expr: >-
+          max by (job, link, stream) (liftbridge_link_lag_seconds unless on (job, instance) liftbridge_cut_off == 1)
+          > 300
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -1,5 +1,7 @@
 //! The names, meanings and labels of all metrics of this crate.
 
+use std::sync::LazyLock;
+
 use metrics::{Unit, describe_counter, describe_gauge};
 
 /// Labels: `result`, which is `ok`, `failed`, `locked_out` or `unavailable`; `store`.
@@ -13,6 +15,8 @@ pub(crate) const POLICY_VERSION: &str = "liftbridge_policy_version";
 pub(crate) const QUOTA_DELAYED: &str = "liftbridge_quota_delayed_total";
 pub(crate) const QUOTA_DELAYED_SECONDS: &str = "liftbridge_quota_delayed_seconds_total";
 pub(crate) const QUOTA_REFUSED: &str = "liftbridge_quota_refused_total";
+/// Labels: `protocol`; `outcome`, which is `ok` or `failed`.
+pub(crate) const PUBLISHES: &str = "liftbridge_publishes_total";
 
 /// Registers a description of each metric.
 pub fn describe_metrics() {
@@ -24,4 +28,7 @@ pub fn describe_metrics() {
     describe_counter!(QUOTA_DELAYED, "Delays by a quota, by limit and holder.");
     describe_counter!(QUOTA_DELAYED_SECONDS, Unit::Seconds, "The time of these delays, in whole seconds.");
     describe_counter!(QUOTA_REFUSED, "Requests that a quota has refused, by limit and holder.");
+    describe_counter!(PUBLISHES, "Publishes of clients, by protocol and outcome, without the clients' own mistakes.");
+    // A rate misses the first failures unless the counter was shown as 0 before them.
+    LazyLock::force(&crate::publish_counters::BY_PROTOCOL);
 }

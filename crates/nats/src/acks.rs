@@ -7,6 +7,7 @@ use bytes::Bytes;
 use liftbridge_broker::{
     AckRefusal, Acked, Duplicate, PartitionRoute, PublishError, PublishOutcome, PublishReply, Refusals,
 };
+use liftbridge_gate::Protocol;
 use liftbridge_proto::api;
 use liftbridge_types::AckPolicy;
 use serde_json::{Value, json};
@@ -69,7 +70,7 @@ impl Recipient {
     }
 }
 
-/// Counts messages that were not stored.
+/// Counts the outcomes of messages.
 #[derive(Debug)]
 struct Counted;
 
@@ -83,6 +84,11 @@ impl Refusals for Counted {
         };
         // Drops are rare, so looking up the counter here is cheap enough.
         dropped(reason).increment(count);
+        Protocol::Nats.publishes().count_refused(error, count);
+    }
+
+    fn note_stored(&self, count: u64) {
+        Protocol::Nats.publishes().count_ok(count);
     }
 }
 
@@ -111,8 +117,9 @@ impl Acks {
         let Some(Recipient(address)) = recipient else { return PublishReply::of_refusal(&COUNTED) };
         let (acks, address, route) = (self.clone(), Arc::clone(address), Arc::clone(route));
         PublishReply::calling(move |outcome| {
-            if let Err(error) = &outcome {
-                COUNTED.note(error, 1);
+            match &outcome {
+                Ok(_) => COUNTED.note_stored(1),
+                Err(error) => COUNTED.note(error, 1),
             }
             if acks.leader_answers && matches!(outcome, Err(PublishError::NotLeader)) {
                 return;

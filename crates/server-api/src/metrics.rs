@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use liftbridge_gate::Protocol;
 use liftbridge_listener::Counted;
 use metrics::{Histogram, Unit, describe_gauge, describe_histogram, gauge, histogram};
 use tonic::Code;
@@ -70,6 +71,7 @@ impl StoredLatency {
         if self.count > 0 {
             self.seconds.record_many(self.took.as_secs_f64(), self.count);
             self.milliseconds.record_many(self.took.as_secs_f64() * 1000.0, self.count);
+            Protocol::Grpc.publishes().count_ok(self.count as u64);
             self.count = 0;
         }
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 
 use liftbridge_broker::{Publish, PublishReply, Publisher, QueuedOutcome, ReplyQueue, StreamOutline, Waiting};
-use liftbridge_gate::Pass;
+use liftbridge_gate::{Pass, Protocol};
 use liftbridge_ingest_formats::{BadRow, Parser, Reach};
 use liftbridge_types::{AckPolicy, Message};
 
@@ -16,6 +16,7 @@ use super::quota_charge::QuotaCharge;
 use super::report::Report;
 use super::row_ledger::{RowLedger, RowOutcome};
 use crate::context::{Api, Caller};
+use crate::outage;
 use crate::refusal::{Refusal, Stored};
 
 /// Rows are gathered up to these limits and sorted by partition, so that each partition gets many at once.
@@ -77,7 +78,7 @@ impl<'a> Storing<'a> {
             charge,
             expanded_bytes: 0,
             handed_bytes: 0,
-            publisher: Publisher::new(caller.broker.answering_within(plan.timeout)),
+            publisher: Publisher::new(caller.broker.answering_within(api.outages.leader_timeout(plan.timeout))),
             replies: ReplyQueue::new(),
             outcomes: VecDeque::new(),
             gathered: Vec::new(),
@@ -142,6 +143,7 @@ impl<'a> Storing<'a> {
         }
         self.report.published += self.under_way as u64;
         self.report.failed = self.row_count as u64 - self.report.published;
+        Protocol::Http.publishes().count_ok(self.report.published);
         self.report.rows = self.ledger.finish();
         (self.report, self.failure)
     }
@@ -218,6 +220,9 @@ impl<'a> Storing<'a> {
                     Err(_) => RowOutcome::Refused,
                 };
                 self.ledger.note(ticket, fate);
+                if let Err(error) = &outcome {
+                    Protocol::Http.publishes().count_refused(error, 1);
+                }
                 match outcome {
                     Ok(acked) => self.report.add(ticket, &acked, self.plan.idempotency.refuses_duplicates),
                     Err(error) if self.failure.is_none() || error.may_be_stored() => self.fail((&error).into()),
@@ -243,15 +248,18 @@ impl<'a> Storing<'a> {
     }
 
     fn give_up(&mut self, refusal: Refusal) {
+        Protocol::Http.publishes().count_failed(self.under_way as u64);
         self.under_way = 0;
         self.fail(refusal);
     }
 }
 
-/// Waits for the broker, as long as the request and the server's stop allow.
+/// Waits for the broker, as long as the request, an outage and the server's stop allow.
 async fn patiently(api: &Api, plan: &Plan, waiting: impl Future<Output = ()>) -> Result<(), Refusal> {
-    match api.lifetime.giving_up.run_until_cancelled(tokio::time::timeout(plan.timeout, waiting)).await {
-        Some(Ok(())) => Ok(()),
+    let waiting = tokio::time::timeout(plan.timeout, api.outages.unless_cut_off(waiting));
+    match api.lifetime.giving_up.run_until_cancelled(waiting).await {
+        Some(Ok(Some(()))) => Ok(()),
+        Some(Ok(None)) => Err(Refusal::unacknowledged(outage::REASON)),
         Some(Err(_)) => Err(Refusal::unacknowledged(&format!("no ack came within {} seconds", plan.timeout.as_secs()))),
         None => Err(Refusal::unacknowledged("the server has stopped")),
     }

@@ -11,7 +11,7 @@ use liftbridge_broker::{
 };
 use liftbridge_commitlog::kafka::{KafkaBatch, KafkaProducer, NO_TIME};
 use liftbridge_commitlog::{BatchRole, EncodedBatch, kafka_offset, kafka_time};
-use liftbridge_gate::Delay;
+use liftbridge_gate::{Delay, Protocol};
 use liftbridge_kafka_codec::messages::produce::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, Request, Response, TopicProduceResponse,
 };
@@ -22,7 +22,7 @@ use tokio::task::consume_budget;
 use tokio::time::Instant;
 
 use super::Reply;
-use super::produce_cost::{ProduceCost, until};
+use super::produce_cost::{ProduceCost, count_refused, timed_out, until};
 use super::produce_outcomes::AwaitedOutcomes;
 use super::produce_targets::{ProduceOptions, Target};
 use super::refusals::{Refusals, Sender};
@@ -191,7 +191,8 @@ async fn hand_over(
         handed.role = role;
         let reply = awaited.next_reply();
         let publishing = pin!(async {
-            publisher.publish_with_reply(batch, stamp, order.as_ref(), reply).await.map_err(|error| match error {
+            let published = publisher.publish_with_reply(batch, stamp, order.as_ref(), reply).await;
+            published.inspect_err(count_refused).map_err(|error| match error {
                 PublishError::Mirrored { .. } => writer_has_changed(error, role),
                 error => error.into(),
             })
@@ -270,6 +271,9 @@ impl BatchChecker<'_> {
                 return Err(Failure::new(ErrorCode::INVALID_RECORD, text));
             }
             let accepted = self.publisher.check_kafka(&batch, writer, self.now).await.inspect_err(|refusal| {
+                if let KafkaRefusal::Schema(refused) = refusal {
+                    refused.first().inspect(|first| count_refused(&first.refusal));
+                }
                 if !matches!(
                     refusal,
                     KafkaRefusal::Writer(_) | KafkaRefusal::Switch | KafkaRefusal::BatchTooLarge { .. }
@@ -298,10 +302,11 @@ fn acknowledged(
     let Submitted { numbers, stored, role, append_time, log_start, .. } = handed?;
     let mut first = None;
     for outcome in &mut outcomes[numbers] {
-        let acked = outcome.take().ok_or(ErrorCode::REQUEST_TIMED_OUT)?.map_err(|error| match error {
+        let acked = outcome.take().ok_or_else(timed_out)?.inspect_err(count_refused).map_err(|error| match error {
             PublishError::Readonly { .. } => writer_has_changed(error, role),
             error => error.into(),
         })?;
+        Protocol::Kafka.publishes().count_ok(1);
         first.get_or_insert(acked.offset);
     }
     stored.inspect(Stored::confirm);

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use liftbridge_auth::{Action, Kind, Limit};
+use liftbridge_broker::PublishError;
 use liftbridge_commitlog::kafka::KafkaBatch;
-use liftbridge_gate::Need;
+use liftbridge_gate::{Need, Protocol};
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_types::Codec;
 use tokio::time::{Instant, timeout_at};
@@ -122,5 +123,16 @@ impl ProduceCost {
 
 /// Fails when a request's time is over. Pin a large future first, or each request copies it twice.
 pub(super) async fn until<T>(end: Instant, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    timeout_at(end, work).await.unwrap_or_else(|_| Err(ErrorCode::REQUEST_TIMED_OUT.into()))
+    timeout_at(end, work).await.unwrap_or_else(|_| Err(timed_out()))
+}
+
+/// Counts a batch whose time is over, and returns its failure.
+pub(super) fn timed_out() -> Failure {
+    Protocol::Kafka.publishes().count_failed(1);
+    ErrorCode::REQUEST_TIMED_OUT.into()
+}
+
+/// Counts a batch that the broker has refused.
+pub(super) fn count_refused(error: &PublishError) {
+    Protocol::Kafka.publishes().count_refused_batch(error);
 }

@@ -9,7 +9,7 @@ use liftbridge_kafka_codec::messages::produce::Request;
 use liftbridge_transactions::{Grants, Producer};
 use liftbridge_types::{AckPolicy, StreamName};
 
-use super::produce_cost::{ProduceCost, until};
+use super::produce_cost::{ProduceCost, count_refused, until};
 use super::sequences::TopicPartition;
 use super::transactions::{admit_name, producer_of};
 use crate::failure::Failure;
@@ -124,7 +124,7 @@ impl ProduceOptions {
 
 async fn joined(target: Result<Target, Failure>, producer: Producer) -> Result<Target, Failure> {
     let target = target?;
-    target.publisher.join(producer).await?;
+    target.publisher.join(producer).await.inspect_err(count_refused)?;
     Ok(target)
 }
 

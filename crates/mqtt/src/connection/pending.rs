@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use liftbridge_auth::Authorized;
 use liftbridge_broker::{Broker, Publish, PublishReply, Publisher, QueuedOutcome, ReplyQueue, TopicError, Waiting};
-use liftbridge_gate::{Caller, Delay, Pass};
+use liftbridge_gate::{Caller, Delay, Pass, Protocol};
 use liftbridge_mqtt_state::{PacketId, Qos};
 use liftbridge_pool::Claim;
 use tokio::time::Instant;
@@ -24,7 +24,9 @@ pub(super) const ALIAS_MAX: u16 = 16;
 const PENDING_BYTES_MAX: usize = 4 << 20;
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Counts a message that has waited too long, and returns the reason to close its connection.
 pub(super) fn not_committed() -> Refusal {
+    Protocol::Mqtt.publishes().count_failed(1);
     Reason::Busy.because("a message was not committed in time: connect again, and repeat it")
 }
 
@@ -162,6 +164,7 @@ impl Publishes {
         })
         .await;
         for QueuedOutcome { ticket, outcome } in outcomes {
+            Protocol::Mqtt.publishes().count(&outcome);
             if let Some(pending) = self.pending.get_mut(ticket - self.answered_count) {
                 let stored = outcome.map(|acked| if acked.duplicate.is_some() { Stored::Before } else { Stored::Now });
                 pending.outcome = Some(stored.map_err(|error| TopicError::from(error).into()));

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use liftbridge_auth::Authorized;
 use liftbridge_broker::{Broker, DirectPublisher, SubjectSubscriber, Waiting};
+use liftbridge_gate::Protocol;
 use liftbridge_types::StreamId;
 use metrics::Counter;
 use tokio::time::Instant;
@@ -160,6 +161,7 @@ impl Arrivals {
 
     fn drop_one_for(&self, subscriber: &SubjectSubscriber) {
         self.overloaded.increment(1);
+        Protocol::Nats.publishes().count_failed(1);
         if let Some(count) = self.told.count(Instant::now()) {
             let stream = &subscriber.route().stream;
             let partition = subscriber.route().partition;

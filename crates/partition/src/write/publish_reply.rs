@@ -24,6 +24,9 @@ pub struct PublishReply(To);
 pub trait Refusals: fmt::Debug + Sync {
     /// Notes that this many messages were refused together. Called from any thread, and must not block.
     fn note(&self, error: &PublishError, count: u64);
+
+    /// The same for messages that were stored, so that the share of refusals is known.
+    fn note_stored(&self, _count: u64) {}
 }
 
 #[derive(Debug)]
@@ -143,11 +146,10 @@ impl PublishReply {
     fn give(&mut self, outcome: PublishOutcome) {
         match std::mem::replace(&mut self.0, To::Discard) {
             To::Discard => {}
-            To::Refusals(refusals, count) => {
-                if let Err(error) = &outcome {
-                    refusals.note(error, count);
-                }
-            }
+            To::Refusals(refusals, count) => match &outcome {
+                Ok(_) => refusals.note_stored(count),
+                Err(error) => refusals.note(error, count),
+            },
             To::One(sender) => drop(sender.send(outcome)),
             To::Queue { queue, tickets } => {
                 let outcome = |(position, ticket)| QueuedOutcome { ticket, outcome: after(&outcome, position) };

@@ -11,10 +11,10 @@ use futures_util::stream::{FuturesOrdered, unfold};
 use futures_util::{FutureExt, Stream, StreamExt};
 use liftbridge_auth::Action;
 use liftbridge_broker::{
-    Acked, AppendBatches, BatchPublisher, CheckedBatch, Duplicate, EncodedBatch, PublishError, PublishOutcome,
-    PublishedBatch,
+    Acked, AppendBatches, BatchPublisher, BatchRefusal, CheckedBatch, Duplicate, EncodedBatch, PublishError,
+    PublishOutcome, PublishedBatch,
 };
-use liftbridge_gate::{Delay, Need, Pass, Refusal, RefusalKind};
+use liftbridge_gate::{Delay, Need, Pass, Protocol, Refusal, RefusalKind};
 use liftbridge_listener::Counted;
 use liftbridge_proto::v1::{AppendRequest, AppendResponse};
 use liftbridge_types::{Offset, Stamp};
@@ -204,11 +204,7 @@ impl Appending {
                     duplicate_id: duplicate.is_some_and(Duplicate::is_by_id),
                 })
             }
-            Err(error) => {
-                let refusal = status::append(&error);
-                request_finished(APPEND, refusal.code(), took);
-                Err(refusal)
-            }
+            Err(error) => Err(not_stored(&error, arrived_at)),
         }
     }
 
@@ -259,6 +255,9 @@ impl Appending {
         let checked_bytes = EncodedBatch::bytes_to_check(&batch);
         let batch = publisher.check(batch, expected_offset.map(Offset::new)).await;
         let batch = batch.inspect_err(|_| self.pass.count_refused(checked_bytes)).map_err(|error| {
+            if let BatchRefusal::Message(message) = &error {
+                Protocol::Grpc.publishes().count_refused_batch(&message.refusal);
+            }
             let passes = liftbridge_broker::Classified::class(&error).kind.passes();
             if passes {
                 status::not_stored_yet(status::of(&error))
@@ -298,6 +297,14 @@ fn refused(refusal: Refusal) -> Status {
     }
 }
 
+/// Counts a batch that the broker has not stored, and returns the end of its call.
+fn not_stored(error: &PublishError, arrived_at: Instant) -> Status {
+    let refusal = status::append(error);
+    request_finished(APPEND, refusal.code(), arrived_at.elapsed());
+    Protocol::Grpc.publishes().count_refused_batch(error);
+    refusal
+}
+
 /// The outcome of a wait. Never comes if there is none.
 async fn taken<F: Future + Unpin>(taking: &mut Option<F>) -> F::Output {
     match taking {
@@ -314,11 +321,7 @@ async fn hand_over(
 ) -> Result<(UnderWay, usize), Status> {
     let bytes = batch.get().encoded().bytes();
     let published = publisher.publish(batch, stamp).await;
-    let PublishedBatch { outcome, for_others } = published.map_err(|error| {
-        let refusal = status::append(&error);
-        request_finished(APPEND, refusal.code(), arrived_at.elapsed());
-        refusal
-    })?;
+    let PublishedBatch { outcome, for_others } = published.map_err(|error| not_stored(&error, arrived_at))?;
     let under_way = async move {
         let outcome = match giving_up.run_until_cancelled(outcome).await {
             Some(outcome) => outcome.unwrap_or(Err(PublishError::Closed)),

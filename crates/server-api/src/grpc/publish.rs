@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use liftbridge_auth::Limit;
 use liftbridge_broker::{AckInbox, Acked, Publish, PublishError, PublishOutcome, PublishReply};
-use liftbridge_gate::{Caller, NeedsRights};
+use liftbridge_gate::{Caller, NeedsRights, Protocol};
 use liftbridge_listener::{StoredContext, deadline};
 use liftbridge_proto::api;
 use liftbridge_types::{AckPolicy, duration_text};
@@ -51,6 +51,8 @@ impl ApiService {
         // A refusal must come before the wait ends, or its reason would be lost.
         let broker = if has_deadline { self.broker.clone() } else { self.broker.answering_within(ACK_WAIT_MAX) };
         let handing_over = broker.publishing().publish_with_acks(publish, reply, ack_inbox(&reply_to, None, policy));
+        let counters = Protocol::Grpc.publishes();
+        let wait = counters.begin_wait();
         let acked = if policy == AckPolicy::None {
             handing_over.await;
             refused_at_once(outcome)
@@ -61,6 +63,11 @@ impl ApiService {
             };
             in_time(has_deadline, heard).await?.map(Some)
         };
+        wait.end();
+        match &acked {
+            Ok(_) => counters.count_ok(1),
+            Err(error) => counters.count_refused(error, 1),
+        }
         let (ack, async_error) = match acked {
             Ok(None) => (None, None),
             Ok(Some(acked)) => (Some(convert::ack(&acked, policy, reply_to)), status::duplicate(&acked)),

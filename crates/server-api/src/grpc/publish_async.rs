@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use liftbridge_broker::{Publisher, QueuedOutcome, ReplyQueue};
+use liftbridge_gate::Protocol;
 use liftbridge_listener::Counted;
 use liftbridge_proto::{ANSWER_WITHIN, MESSAGES_TAKEN};
 use liftbridge_types::AckPolicy;
@@ -181,6 +182,7 @@ impl Answers {
                 (policy != AckPolicy::None).then_some(Answer::Acked { acked, policy, correlation_id })
             }
             Err(error) => {
+                Protocol::Grpc.publishes().count_refused(&error, 1);
                 request_finished(PUBLISH_ASYNC, status::publish(&error).code(), took);
                 Some(Answer::Refused { error: status::publish_async(&error), correlation_id })
             }

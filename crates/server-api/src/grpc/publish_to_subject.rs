@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use liftbridge_broker::{PublishError, SubjectOutcome, SubjectRefusal, SubjectReply};
+use liftbridge_gate::Protocol;
 use liftbridge_listener::{StoredContext, deadline};
 use liftbridge_proto::api;
 use liftbridge_types::AckPolicy;
@@ -38,16 +39,26 @@ impl ApiService {
         let acks = ack_inbox(&reply_to, Some(subject.clone()), policy)
             .and_then(|inbox| self.broker.publishing().acks_to(inbox));
         let handing_over = self.broker.publishing().publish_to_subject(publish, reply.with_acks(acks), timeout);
+        let counters = Protocol::Grpc.publishes();
         let outcome = if waits {
             let heard = async {
                 handing_over.await;
-                self.heard_of_subject(outcome).await
+                // The wait begins only here, because the handover lasts until the deadline if no stream listens.
+                let wait = counters.begin_wait();
+                let heard = self.heard_of_subject(outcome).await;
+                wait.end();
+                heard
             };
             in_time(deadline.is_some(), heard).await?.filter(|outcome| deadline.is_some() || !reached_nothing(outcome))
         } else {
             handing_over.await;
             known_refusal(outcome)
         };
+        match &outcome {
+            Some(outcome) if reached_nothing(outcome) => {}
+            Some(Err(refusal)) => counters.count_refused(&refusal.error, 1),
+            Some(Ok(_)) | None => counters.count_ok(1),
+        }
         let ack = match outcome {
             None => None,
             Some(Ok(acked)) => Some(api::Ack { msg_subject: subject, ..convert::ack(&acked, policy, reply_to) }),

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, TryFutureExt as _};
 use liftbridge_broker::{Acked, Duplicate, PublishReply, Publisher, QueuedOutcome, ReplyQueue, Waiting};
-use liftbridge_gate::{Delay, Pass};
+use liftbridge_gate::{Delay, Pass, Protocol};
 use liftbridge_ingest_formats::JsonMessage;
 use liftbridge_types::{AckPolicy, Message};
 use serde::Deserialize;
@@ -141,6 +141,7 @@ impl<'a> Publishes<'a> {
         let mut answers = std::mem::take(&mut self.refused);
         for QueuedOutcome { ticket, outcome } in outcomes {
             let Some((id, policy)) = self.pending.try_remove(ticket) else { continue };
+            Protocol::Http.publishes().count(&outcome);
             match outcome {
                 Ok(_) if policy == AckPolicy::None => {}
                 Ok(Acked { offset, duplicate: Some(Duplicate::RefusedId), .. }) => {
@@ -171,11 +172,11 @@ impl<'a> Publishes<'a> {
     }
 
     /// The answers for all publishes whose outcome is still missing.
-    pub(super) fn give_up(&mut self) -> Vec<Vec<u8>> {
+    pub(super) fn give_up(&mut self, reason: &str) -> Vec<Vec<u8>> {
         if let Some(Held { json, .. }) = self.held.take() {
-            self.add_with(&json, Err(Refusal::stopping()));
+            self.add_with(&json, Err(Refusal::unavailable(reason)));
         }
-        let refusal = Refusal::unacknowledged("the server has stopped");
+        let refusal = Refusal::unacknowledged(reason);
         self.refused.drain(..).chain(self.pending.drain().map(|(id, _)| error_frame(Some(&id), &refusal))).collect()
     }
 

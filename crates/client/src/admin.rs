@@ -6,6 +6,7 @@ mod convert;
 mod explain;
 mod explained_partition;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -18,14 +19,16 @@ use crate::cluster::{Address, AdminClient};
 use crate::error::{CallError, ElectLeaderError, PartitionName, PreferLeaderError, RemoveMemberError};
 
 pub use cluster_status::{
-    ClusterStatus, ClusterSurvey, Member, MemberState, MemberVote, PartitionCounts, ReplicaStorage, StorageTroubles,
-    Stranger, SurveyedServer, TroubledPage, TroubledPartition, TroubledReplica,
+    ClusterStatus, ClusterSurvey, HealthFindings, HealthSurvey, Member, MemberState, MemberVote, PartitionCounts,
+    ReplicaStorage, StorageTroubles, Stranger, SurveyedServer, TroubledPage, TroubledPartition, TroubledReplica,
 };
 pub use explained_partition::{ExplainedLog, ExplainedPartition, ExplainedReplica};
 
 /// How long the client waits for the answer of a member that the other members do not hear from. Such a member is
 /// probably down.
 const FENCED_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same for the other members, if the member that listed them is cut off. It cannot know which of them are down.
+const UNCERTAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl TroubledPage {
     fn request(self) -> wire::ClusterStatusRequest {
@@ -39,7 +42,7 @@ impl Client {
     /// # Errors
     /// When no broker answers, or the broker that answers refuses.
     pub async fn cluster_status(&self, page: TroubledPage) -> Result<ClusterStatus, CallError> {
-        self.cluster_status_from(page).await.map(|(status, _)| status)
+        self.cluster_status_from(page).await.map(|(response, _)| convert::cluster_status(response))
     }
 
     /// Like [`Client::cluster_status`], and also asks every member for the state of its own files, which the other
@@ -48,13 +51,38 @@ impl Client {
     /// # Errors
     /// When no broker answers, or the first broker that answers refuses.
     pub async fn survey_cluster(&self, page: TroubledPage) -> Result<ClusterSurvey, CallError> {
-        let (status, source) = self.cluster_status_from(page).await?;
+        Ok(self.survey_health(page).await?.survey)
+    }
+
+    /// Like [`Client::survey_cluster`], with what the members have found out about the cluster's health.
+    ///
+    /// # Errors
+    /// When no broker answers, or the first broker that answers refuses.
+    pub async fn survey_health(&self, page: TroubledPage) -> Result<HealthSurvey, CallError> {
+        let (first, source) = self.cluster_status_from(page).await?;
+        let mut status = convert::cluster_status(first.clone());
         let is_reachable = |member: &&Member| member.port != 0 || member.id == status.answered_by;
-        let asked =
-            status.members.iter().filter(is_reachable).map(|member| self.survey(member, &status, &source, page));
+        let asked = (status.members.iter().filter(is_reachable))
+            .map(async |member| (member.id.clone(), self.ask_member(member, &first, &source, page).await));
         let strangers = join_all(self.router().cache().seeds().iter().map(|seed| self.stranger(seed, &status, page)));
-        let (servers, strangers) = tokio::join!(join_all(asked), strangers);
-        Ok(ClusterSurvey { status, servers, strangers: strangers.into_iter().flatten().collect() })
+        let (answers, strangers) = tokio::join!(join_all(asked), strangers);
+        let mut servers = Vec::new();
+        let mut findings = BTreeMap::new();
+        for (id, answer) in answers {
+            findings.extend(answer.as_ref().ok().and_then(convert::health_findings).map(|found| (id.clone(), found)));
+            let answer = answer.map(convert::cluster_status);
+            // A member that is cut off knows only the past, and cannot tell whether the others have a controller.
+            if let Ok(other) = &answer
+                && !has_controller(&status)
+                && has_controller(other)
+                && other.cluster_id == status.cluster_id
+            {
+                status = other.clone();
+            }
+            servers.push(SurveyedServer { id, storage: answer.map(|status| status.storage) });
+        }
+        let strangers = strangers.into_iter().flatten().collect();
+        Ok(HealthSurvey { survey: ClusterSurvey { status, servers, strangers }, findings })
     }
 
     /// The server at `address`, if it answers and does not belong to the cluster with this `status`.
@@ -64,26 +92,26 @@ impl Client {
         (cluster_id != status.cluster_id).then(|| Stranger { address: address.to_string(), cluster_id })
     }
 
-    async fn survey(
+    /// The answer of a member that the `first` answer, which came from `source`, has listed.
+    async fn ask_member(
         &self,
         member: &Member,
-        status: &ClusterStatus,
+        first: &wire::ClusterStatusResponse,
         source: &Address,
         page: TroubledPage,
-    ) -> SurveyedServer {
-        let id = member.id.clone();
-        if id == status.answered_by {
-            return SurveyedServer { id, storage: Ok(status.storage.clone()) };
+    ) -> Result<wire::ClusterStatusResponse, CallError> {
+        if member.id == first.answered_by {
+            return Ok(first.clone());
         }
         let address = Address::new(&member.host, member.port).or_host_of(source);
         let call = self.router().call_at(&address, page.request(), ask_status);
-        let answer = match member.state {
-            MemberState::Fenced => tokio::time::timeout(FENCED_TIMEOUT, call)
-                .await
-                .unwrap_or_else(|_| Err(CallError::timed_out(&address.to_string(), "no answer in time"))),
-            MemberState::Live | MemberState::Joining | MemberState::Leaving | MemberState::Unknown => call.await,
+        let timeout = match member.state {
+            MemberState::Fenced => FENCED_TIMEOUT,
+            _ if first.cut_off => UNCERTAIN_TIMEOUT,
+            _ => return call.await,
         };
-        SurveyedServer { id, storage: answer.map(|response| convert::cluster_status(response).storage) }
+        let answer = tokio::time::timeout(timeout, call).await;
+        answer.unwrap_or_else(|_| Err(CallError::timed_out(&address.to_string(), "no answer in time")))
     }
 
     /// The id of the server at `address`.
@@ -92,9 +120,11 @@ impl Client {
         Ok(self.router().call_at(address, request, ask_status).await?.answered_by)
     }
 
-    async fn cluster_status_from(&self, page: TroubledPage) -> Result<(ClusterStatus, Address), CallError> {
-        let call = self.router().call_any(page.request(), ask_status);
-        call.await.map(|(response, source)| (convert::cluster_status(response), source))
+    async fn cluster_status_from(
+        &self,
+        page: TroubledPage,
+    ) -> Result<(wire::ClusterStatusResponse, Address), CallError> {
+        self.router().call_any(page.request(), ask_status).await
     }
 
     /// Removes a server that will never come back from the cluster.
@@ -185,6 +215,10 @@ impl Client {
         })?;
         Ok(Some(response.leader).filter(|leader| !leader.is_empty()))
     }
+}
+
+fn has_controller(status: &ClusterStatus) -> bool {
+    status.controller.is_some() && !status.cut_off
 }
 
 async fn ask_status(

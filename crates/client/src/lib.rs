@@ -31,6 +31,8 @@
 //!   call can outlast the election of a new leader. It also repeats a publish with an unknown outcome: under
 //!   [`AckPolicy::All`] without storing it twice (see [`Producer`]), otherwise only on request
 //!   ([`Outgoing::at_least_once`]).
+//! * **Broken networks.** The client replaces a connection that has been silent for 12 s, and logs a warning. It uses
+//!   a broker that has lost its cluster only if no other broker answers that has one.
 //! * **Login.** The client sends its [`Credentials`] with every call, and never over a network without TLS. It does
 //!   not repeat a call that was refused for its credentials or rights.
 //! * **Tracing.** If the program uses OpenTelemetry, a publish puts the current context into its message. See also
@@ -87,9 +89,9 @@ pub use access::{
 };
 pub use activity::{Activity, ActivityEvent, ActivityFeed, ReassignedPartition};
 pub use admin::{
-    ClusterStatus, ClusterSurvey, ExplainedLog, ExplainedPartition, ExplainedReplica, Member, MemberState, MemberVote,
-    PartitionCounts, ReplicaStorage, StorageTroubles, Stranger, SurveyedServer, TroubledPage, TroubledPartition,
-    TroubledReplica,
+    ClusterStatus, ClusterSurvey, ExplainedLog, ExplainedPartition, ExplainedReplica, HealthFindings, HealthSurvey,
+    Member, MemberState, MemberVote, PartitionCounts, ReplicaStorage, StorageTroubles, Stranger, SurveyedServer,
+    TroubledPage, TroubledPartition, TroubledReplica,
 };
 pub use balancing::{BalancingChange, BalancingSettings, BalancingStatus, PlacementTrouble};
 pub use builder::ClientBuilder;

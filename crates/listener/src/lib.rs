@@ -31,6 +31,7 @@ pub use counted_answer::{CountedAnswer, Turn, WhenFull, call_bytes};
 pub use deadline::deadline;
 pub use http2::{CallExecutor, Http2Bounds, TrackedExecutor};
 pub use lifetime::{FAREWELL_TIME_MAX, Lifetime, REFUSED_TIME};
+pub use liftbridge_tls::Validity;
 pub use listener::{BindError, Listener, ListenerConfig, Serve};
 pub use local_socket::LocalSocket;
 pub use metrics::{Counted, describe_metrics};

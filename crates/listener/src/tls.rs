@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use liftbridge_tls::{
-    CertificateFileError, ClientCertificates, ClientVerifier, KeyPair, TrustedCertificates, crypto_provider,
+    CertificateFileError, ClientCertificates, ClientVerifier, KeyPair, TrustedCertificates, Validity, crypto_provider,
 };
 use rustls::ServerConfig;
 use thiserror::Error;
@@ -81,7 +81,8 @@ struct Acceptors {
     http2: Arc<ServerConfig>,
     /// For protocols without negotiation in TLS.
     other: Arc<ServerConfig>,
-    expires_at: Option<i64>,
+    validity: Option<Validity>,
+    issuer_validity: Option<Validity>,
 }
 
 /// The certificates in use. Open connections keep the certificates with which they started.
@@ -128,7 +129,17 @@ impl Tls {
 
     /// When the certificate in use expires, in seconds since 1970.
     pub fn expires_at(&self) -> Option<i64> {
-        self.current.load().expires_at
+        self.validity().map(|validity| validity.expires_at)
+    }
+
+    /// When the certificate in use is valid.
+    pub fn validity(&self) -> Option<Validity> {
+        self.current.load().validity
+    }
+
+    /// When its authority is valid, if that is among those which verify clients.
+    pub fn issuer_validity(&self) -> Option<Validity> {
+        self.current.load().issuer_validity
     }
 
     /// Whether clients have to show a certificate.
@@ -185,7 +196,9 @@ fn acceptors(files: &TlsFiles, credentials: &Credentials) -> Result<Acceptors, T
         http_with_certificates: config(Some(ClientCertificates::Optional), &[b"h2", b"http/1.1"])?,
         http2: config(Some(ClientCertificates::Required), &[b"h2"])?,
         other: config(Some(ClientCertificates::Required), &[])?,
-        expires_at: credentials.pair.expires_at(),
+        validity: credentials.pair.validity(),
+        issuer_validity: (credentials.authorities.as_ref())
+            .and_then(|authorities| authorities.validity_of_issuer(credentials.pair.chain())),
     })
 }
 

@@ -7,8 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use liftbridge_broker::RELEASE;
-use liftbridge_broker::ShownSetting;
+use liftbridge_broker::{Broker, CertificateTroubles, RELEASE, ShownSetting};
 use liftbridge_diagnostics::Diagnostics;
 use liftbridge_listener::Tls;
 use metrics::{describe_gauge, gauge};
@@ -17,7 +16,7 @@ use rustix::process::{Resource, getrlimit};
 
 use crate::config::Listed;
 use crate::logging::Log;
-use crate::platform;
+use crate::{certificates, platform};
 
 /// This process.
 pub(crate) struct Process {
@@ -49,6 +48,20 @@ impl Process {
     /// Shows from now on when this certificate expires.
     pub(crate) fn watch_certificate(&self, used_for: &'static str, tls: Option<Arc<Tls>>) {
         self.certificates.lock().extend(tls.map(|tls| (used_for, tls)));
+    }
+
+    /// Gives the broker what only the process knows: its settings and its certificates.
+    pub(crate) fn report_to(self: &Arc<Self>, broker: &Broker) {
+        let process = Arc::clone(self);
+        broker.admin().report_settings(move || process.settings());
+        let process = Arc::clone(self);
+        broker.admin().report_certificates(move || process.check_certificates());
+    }
+
+    fn check_certificates(&self) -> CertificateTroubles {
+        let watched = self.certificates.lock();
+        let of = |wanted: &str| watched.iter().find(|(used_for, _)| *used_for == wanted).map(|(_, tls)| &**tls);
+        certificates::check(of("client"), of("peer"))
     }
 
     pub(crate) fn note_reload(&self, has_succeeded: bool) {

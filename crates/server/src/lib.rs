@@ -1,6 +1,7 @@
 //! The Liftbridge server: it reads the configuration, puts the broker and its listeners together, and runs them.
 
 mod arguments;
+mod certificates;
 mod config;
 mod descriptors;
 mod diagnostics;

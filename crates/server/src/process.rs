@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use liftbridge_broker::{ActivityConfig, Broker, BrokerConfig, RELEASE};
 use liftbridge_commitlog::{DirectoryLock, DiskVolume, KeyRing};
-use liftbridge_diagnostics::{Diagnostics as _, Inspector, MetricsPage, RecorderInstalled};
+use liftbridge_diagnostics::{Inspector, MetricsPage, RecorderInstalled};
 use liftbridge_gate::Gate;
 use liftbridge_http::{HttpConfig, HttpListener, HttpTls, ServeMqtt};
 use liftbridge_kafka::{CurrentTls, GroupRules, KafkaConfig, KafkaListener};
@@ -169,8 +169,7 @@ async fn start_and_serve(prepared: Prepared, mut supervisor: Supervisor) -> Resu
     };
     warn_about_id(&config, broker.id());
     privacy::hide_present_files(&config, &broker.cluster_id());
-    let shown = Arc::clone(&process);
-    broker.admin().report_settings(move || shown.settings());
+    process.report_to(&broker);
     let mut live = Live::start(&config, arguments, process, broker.id().clone());
     tokio::spawn(broker.admin().measure_rates());
     edges.guard.begin(&config).await?;

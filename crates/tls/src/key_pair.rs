@@ -12,6 +12,7 @@ use thiserror::Error;
 use crate::certificate_files::{CertificateFileError, certificates, private_key, read};
 use crate::config::crypto_provider;
 use crate::explain::explain;
+use crate::validity::Validity;
 
 /// The identifier of the curve P-521 in DER. Every key for this curve contains it.
 const P521: &[u8] = &[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x23];
@@ -97,10 +98,9 @@ impl KeyPair {
         &self.0.cert
     }
 
-    /// The earliest end of a certificate in the chain, in seconds since 1970.
-    pub fn expires_at(&self) -> Option<i64> {
-        let parsed = self.chain().iter().filter_map(|der| x509_parser::parse_x509_certificate(der).ok());
-        parsed.map(|(_, certificate)| certificate.validity().not_after.timestamp()).min()
+    /// The period in which all certificates of the chain are valid.
+    pub fn validity(&self) -> Option<Validity> {
+        Validity::of_chain(self.chain())
     }
 
     /// The pair in the form that TLS configurations take.

@@ -12,6 +12,7 @@ mod server_names;
 mod signatures;
 mod trust;
 mod trusted_certificate;
+mod validity;
 mod verify_client;
 mod verify_server;
 
@@ -21,6 +22,7 @@ pub use explain::{explain, explain_connection, explain_handshake, is_without_tls
 pub use key_pair::{KeyPair, KeyPairError};
 pub use server_names::{AnyName, DialedName, ServerNameRule};
 pub use trust::{Trust, TrustedCertificates};
+pub use validity::Validity;
 pub use verify_client::{ClientCertificates, ClientVerifier};
 pub use verify_server::ServerVerifier;
 

@@ -10,6 +10,7 @@ use x509_parser::parse_x509_certificate;
 use x509_parser::x509::X509Version;
 
 use crate::certificate_files::{CertificateFileError, certificates, read};
+use crate::validity::Validity;
 
 /// Trusted certificates: those of authorities, and those of single servers and clients. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -65,6 +66,11 @@ impl TrustedCertificates {
     /// Whether no certificate is trusted.
     pub fn is_empty(&self) -> bool {
         self.themselves.is_empty()
+    }
+
+    /// When the authority that has issued this chain is valid. `None` if it is not among these certificates.
+    pub fn validity_of_issuer(&self, chain: &[CertificateDer<'_>]) -> Option<Validity> {
+        Validity::of_issuer(chain, &self.themselves)
     }
 
     /// The authorities. This can be empty although single certificates are trusted.

@@ -5,6 +5,7 @@ mod consumer_groups;
 mod founding;
 mod given_up;
 mod graceful_stops;
+mod health;
 mod killed_leaders;
 mod lost_leaders;
 mod moved_replicas;

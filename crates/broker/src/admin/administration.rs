@@ -41,6 +41,10 @@ pub struct ClusterDescription {
     pub controller: Option<BrokerId>,
     /// Whether this broker has not heard from the controller for a session timeout.
     pub is_cut_off: bool,
+    /// The members to which this broker has no connection.
+    pub unreachable: Vec<BrokerId>,
+    /// One line for each pair of live servers that do not reach each other.
+    pub broken_links: Vec<String>,
     /// The members, ordered by id.
     pub members: Vec<MemberDescription>,
     /// Partition counts by state.
@@ -79,6 +83,10 @@ pub struct StorageTroubles {
     pub clock_trouble: Option<String>,
     /// Lines about what differs from the other servers: the clock, settings, and messages that only this one has.
     pub differences: Vec<String>,
+    /// Lines about certificates in use that are not valid, and warnings about those that expire soon.
+    pub certificates: Vec<String>,
+    /// How the other troubles keep clients from working, one line each. No line names a stream.
+    pub outages: Vec<String>,
     /// Why the broker is cut off from the network it is attached to; `None` = it is connected, or attached to no
     /// network.
     pub network_trouble: Option<String>,
@@ -180,6 +188,10 @@ pub struct PartitionCounts {
     pub leaderless: usize,
     /// Partitions that refuse messages under `ALL`, or would with one in-sync replica less.
     pub at_minimum: usize,
+    /// Partitions that would take messages under `ALL` if more replicas were in sync.
+    pub below_minimum: usize,
+    /// Partitions whose leaders reach too few replicas to commit, because links between servers are broken.
+    pub blocked: usize,
     /// Partitions with fewer in-sync replicas than they should have replicas.
     pub under_replicated: usize,
     /// Partitions with replicas that leave once other replicas have every record.
@@ -194,6 +206,8 @@ pub struct PartitionTrouble {
     /// Messages under `ALL` are refused. Or they would be with one in-sync replica less, although the partition
     /// should have more replicas than such messages need.
     pub is_at_minimum: bool,
+    /// The partition has a leader and is not read-only, but refuses messages under `ALL`.
+    pub is_below_minimum: bool,
     /// Fewer replicas are in sync than the partition should have.
     pub is_under_replicated: bool,
 }
@@ -332,6 +346,13 @@ pub enum Obstacle {
     Busy,
     /// The cluster has no majority. Another broker may lead the partition by now, and its leader would not know.
     NoMajority(NoMajority),
+    /// The leader and another replica do not reach each other.
+    BrokenLink {
+        /// The leader.
+        leader: BrokerId,
+        /// The other replica.
+        follower: BrokerId,
+    },
     /// The leader itself names what it waits for.
     Leader(Wait),
 }
@@ -368,6 +389,9 @@ impl fmt::Display for Obstacle {
             Self::NotBegun => write!(f, "its leader has been told to lead it and is about to begin"),
             Self::Busy => write!(f, "its leader is busy writing: the disk of that server is slow or stuck"),
             Self::NoMajority(why) => write!(f, "{why}"),
+            Self::BrokenLink { leader, follower } => {
+                write!(f, "the link between `{leader}` and `{follower}` is broken, so `{follower}` cannot keep up")
+            }
             Self::Leader(wait) => write!(f, "{wait}"),
         }
     }

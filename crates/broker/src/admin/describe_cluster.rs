@@ -6,7 +6,7 @@ use std::time::Duration;
 use liftbridge_auth::Authorized;
 use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft as metadata;
-use liftbridge_metadata_raft::{Command, Node as MetadataNode, Rejection, Stream};
+use liftbridge_metadata_raft::{BrokenLink, Command, Node as MetadataNode, Rejection, Stream};
 use liftbridge_partition::MetadataUnavailable;
 use liftbridge_types::BrokerId;
 
@@ -33,15 +33,21 @@ impl AdminCalls<'_> {
         sees: impl Fn(&str) -> bool,
     ) -> ClusterDescription {
         let node = self.node;
+        let is_cut_off = node.member.is_cut_off();
         let state = node.member.metadata.state();
         let streams: Vec<Arc<Stream>> = state.streams().iter().cloned().collect();
         let cluster_id = state.cluster_id().to_owned();
         let feature_level = state.feature_level();
         let members = members(&state);
         let further_move_count = moves_without_leaving_replica(&state);
+        // A server that is cut off would go on naming links that have long been repaired.
+        let broken_links = if is_cut_off { Vec::new() } else { state.brokers().broken_links() };
+        let blocked_count = if broken_links.is_empty() { 0 } else { run_long_work(|| blocked_count(&state)) };
         drop(state);
         let (mut counts, mut troubled) = run_long_work(|| node.replicas.troubled(&streams));
         counts.moving += further_move_count;
+        counts.blocked = blocked_count;
+        let is_unreachable = |id: &&BrokerId| **id != node.member.id && !node.member.peers.is_linked(id);
         troubled.retain(|partition| sees(partition.stream.as_str()));
         // The sort is stable: partitions of equal rank stay ordered by stream and number.
         troubled.sort_by_key(|partition| partition.trouble.rank());
@@ -50,7 +56,9 @@ impl AdminCalls<'_> {
             feature_level,
             answered_by: node.member.id.clone(),
             controller: node.member.controller(),
-            is_cut_off: node.member.is_cut_off(),
+            is_cut_off,
+            unreachable: members.iter().map(|member| &member.id).filter(is_unreachable).cloned().collect(),
+            broken_links: broken_links.iter().map(broken_link_line).collect(),
             members,
             counts,
             troubled: troubled.into_iter().skip(page.skipped).take(page.count_max).collect(),
@@ -126,6 +134,18 @@ impl LocalReplicas {
         }
         (counts, troubled)
     }
+}
+
+fn broken_link_line(BrokenLink { one, other }: &BrokenLink) -> String {
+    format!("the link between `{one}` and `{other}` is broken: check the network, and the logs of both")
+}
+
+/// The number of writable partitions whose leaders cannot commit because of broken links.
+fn blocked_count(state: &metadata::ClusterState) -> usize {
+    let of_stream = |stream: &Arc<Stream>| {
+        stream.partitions.iter().filter(|agreed| !agreed.readonly && state.is_blocked_by_links(stream, agreed)).count()
+    };
+    state.streams().iter().map(of_stream).sum()
 }
 
 /// The number of moves that do not show in their partitions: queued ones, and those that only add replicas.

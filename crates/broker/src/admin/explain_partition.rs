@@ -62,7 +62,17 @@ impl AdminCalls<'_> {
             }
             Some(_) | None => {}
         }
+        explanation.obstacles.extend(self.broken_links_of(agreed));
         Ok(explanation)
+    }
+
+    /// The broken links between the partition's leader and its other replicas.
+    fn broken_links_of(self, agreed: &AgreedPartition) -> Vec<Obstacle> {
+        let Some(leader) = &agreed.leader else { return Vec::new() };
+        let links = self.node.member.metadata.state().brokers().broken_links();
+        let is_behind_link = |id: &&BrokerId| links.iter().any(|link| link.ends_at(leader) && link.ends_at(id));
+        let followers = agreed.replicas.iter().filter(|id| *id != leader).filter(is_behind_link);
+        followers.map(|follower| Obstacle::BrokenLink { leader: leader.clone(), follower: follower.clone() }).collect()
     }
 
     /// The explanation that the committed metadata gives.

@@ -25,6 +25,8 @@ const REPLICATION_LAG_SECONDS: &str = "liftbridge_replication_lag_seconds";
 const UNDER_REPLICATED: &str = "liftbridge_partitions_under_replicated";
 const LEADERLESS: &str = "liftbridge_partitions_leaderless";
 const AT_MIN_ISR: &str = "liftbridge_partitions_at_min_isr";
+const BELOW_MIN_ISR: &str = "liftbridge_partitions_below_min_isr";
+const LINKS_BROKEN: &str = "liftbridge_peer_links_broken";
 const OFFLINE: &str = "liftbridge_partitions_offline";
 const DAMAGED: &str = "liftbridge_partitions_damaged";
 const DISK_FULL: &str = "liftbridge_disk_full";
@@ -75,6 +77,10 @@ pub(crate) struct NodeTroubles {
     pub(crate) under_replicated: u64,
     /// Partitions led here that refuse messages under `ALL`, or would with one in-sync replica less.
     pub(crate) at_minimum: u64,
+    /// Partitions led here that would take messages under `ALL` if more replicas were in sync.
+    pub(crate) below_minimum: u64,
+    /// Pairs of live servers that do not reach each other. Only the controller counts them.
+    pub(crate) broken_links: u64,
     /// Partitions on this broker that can store nothing.
     pub(crate) offline: u64,
     /// Partitions on this broker with offsets that are known to be unreadable.
@@ -210,6 +216,8 @@ pub(crate) fn show_troubles(troubles: &NodeTroubles) {
     metrics::gauge!(LEADERLESS).set(as_gauge(troubles.leaderless));
     metrics::gauge!(UNDER_REPLICATED).set(as_gauge(troubles.under_replicated));
     metrics::gauge!(AT_MIN_ISR).set(as_gauge(troubles.at_minimum));
+    metrics::gauge!(BELOW_MIN_ISR).set(as_gauge(troubles.below_minimum));
+    metrics::gauge!(LINKS_BROKEN).set(as_gauge(troubles.broken_links));
     metrics::gauge!(OFFLINE).set(as_gauge(troubles.offline));
     metrics::gauge!(DAMAGED).set(as_gauge(troubles.damaged));
     metrics::gauge!(DISK_FULL).set(if troubles.is_disk_full { 1.0 } else { 0.0 });
@@ -225,6 +233,10 @@ fn describe_troubles() {
     );
     let at_min_isr = "Partitions led here with no in-sync replica to spare for messages under ALL.";
     metrics::describe_gauge!(AT_MIN_ISR, Unit::Count, at_min_isr);
+    let below_min_isr = "Partitions led here that refuse messages under ALL, because too few replicas are in sync.";
+    metrics::describe_gauge!(BELOW_MIN_ISR, Unit::Count, below_min_isr);
+    let links_broken = "Pairs of live servers that do not reach each other, as the controller says; 0 elsewhere.";
+    metrics::describe_gauge!(LINKS_BROKEN, Unit::Count, links_broken);
     metrics::describe_gauge!(OFFLINE, Unit::Count, "Partitions kept here whose storage failed.");
     let damaged = "Partitions kept here of which some messages are known to be unreadable.";
     metrics::describe_gauge!(DAMAGED, Unit::Count, damaged);

@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use self::agreed::agreed_moves;
 use self::estimate::Estimate;
+use crate::admin::storage_troubles::storage_of;
 use crate::balancing_state::KnownSizes;
 use crate::broker::AdminCalls;
 use crate::long_work::run_long_work;
@@ -68,7 +69,7 @@ pub struct MoveProgress {
     pub bytes_copied: Option<u64>,
     /// The time until they have all of it.
     pub time_left: Option<Duration>,
-    /// The words that follow "waits for". They name no stream.
+    /// The words that follow "waits for". They name no other stream.
     pub waits_for: String,
 }
 
@@ -77,9 +78,12 @@ impl AdminCalls<'_> {
     #[boxed]
     pub async fn list_moves(self, _request: &Authorized<()>) -> MovesReport {
         let metadata = &self.node.member.metadata;
-        let moves = run_long_work(|| agreed_moves(&metadata.state()));
+        let mut moves = run_long_work(|| agreed_moves(&metadata.state()));
         let limit = metadata.state().balancing().bytes_per_second;
         let reports = if moves.is_empty() { BTreeMap::new() } else { self.answers_about(ReportTopic::Moves).await };
+        for agreed in &mut moves {
+            agreed.note_offline_replica(&reports);
+        }
         Estimate::new(&moves, &reports, limit).report()
     }
 
@@ -123,13 +127,24 @@ impl AdminCalls<'_> {
 
     /// The sizes of this server's replicas of the partitions that move.
     pub(super) fn moving_sizes(self) -> ReplicaSizes {
+        self.sizes_of(self.moving_partitions())
+    }
+
+    /// Those of these replicas that are offline, each with the reason.
+    pub(super) fn moving_offline(self) -> BTreeMap<(StreamId, PartitionId), String> {
+        let offline = self.moving_partitions().into_iter().filter_map(|(stream, partition)| {
+            let replica = self.node.replicas.streams.replica(stream, partition)?;
+            Some(((stream, partition), storage_of(&replica).offline?))
+        });
+        offline.take(MOVES_LISTED_MAX).collect()
+    }
+
+    fn moving_partitions(self) -> Vec<(StreamId, PartitionId)> {
         let state = self.node.member.metadata.state();
         let moving = state
             .partitions_on(&self.node.member.id)
             .filter(|(stream, id, agreed)| !agreed.leaving.is_empty() || state.moves().get(stream.id, *id).is_some());
-        let moving = moving.map(|(stream, id, _)| (stream.id, id)).collect();
-        drop(state);
-        self.sizes_of(moving)
+        moving.map(|(stream, id, _)| (stream.id, id)).collect()
     }
 
     fn sizes_of(self, partitions: Vec<(StreamId, PartitionId)>) -> ReplicaSizes {

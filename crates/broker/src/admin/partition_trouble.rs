@@ -25,6 +25,7 @@ impl PartitionTrouble {
         Self {
             is_leaderless: partition.leader.is_none(),
             is_at_minimum: in_sync_count < minimum || has_none_to_spare,
+            is_below_minimum: in_sync_count < minimum && partition.leader.is_some() && !partition.readonly,
             is_under_replicated: in_sync_count < wanted,
         }
     }
@@ -36,10 +37,11 @@ impl PartitionTrouble {
 
     /// The lower the rank, the worse the trouble.
     pub(crate) fn rank(self) -> u8 {
-        match (self.is_leaderless, self.is_at_minimum) {
-            (true, _) => 0,
-            (false, true) => 1,
-            (false, false) => 2,
+        match self {
+            Self { is_leaderless: true, .. } => 0,
+            Self { is_below_minimum: true, .. } => 1,
+            Self { is_at_minimum: true, .. } => 2,
+            Self { .. } => 3,
         }
     }
 }
@@ -53,7 +55,18 @@ impl PartitionCounts {
         self.moving += usize::from(!partition.leaving.is_empty());
         self.leaderless += usize::from(trouble.is_leaderless);
         self.at_minimum += usize::from(trouble.is_at_minimum);
+        self.below_minimum += usize::from(trouble.is_below_minimum);
         self.under_replicated += usize::from(trouble.is_under_replicated);
+    }
+
+    /// Why partitions that have a leader commit nothing, one line for each cause.
+    pub fn outages(&self) -> Vec<String> {
+        let causes = [
+            (self.below_minimum, "they are below their minimum of in-sync replicas"),
+            (self.blocked, "broken links cut their leaders off from too many replicas"),
+        ];
+        let found = causes.into_iter().filter(|(count, _)| *count > 0);
+        found.map(|(count, cause)| format!("{count} partitions take no publishes under `ALL`: {cause}")).collect()
     }
 }
 
@@ -138,6 +151,20 @@ mod tests {
     #[test]
     fn a_partition_without_a_leader_is_worse_than_one_without_a_replica_to_spare() {
         let rank = |in_sync| PartitionTrouble::of(&partition(5, in_sync, in_sync > 0), 5, None).rank();
-        assert!(rank(0) < rank(3) && rank(3) < rank(4));
+        assert!(rank(0) < rank(2) && rank(2) < rank(3) && rank(3) < rank(4));
+    }
+
+    #[test]
+    fn a_partition_below_its_minimum_is_an_outage_unless_it_takes_no_publishes_anyway() {
+        let outages = |partition: AgreedPartition| {
+            let mut counts = PartitionCounts::default();
+            counts.add(&partition, PartitionTrouble::of(&partition, 3, None));
+            counts.outages()
+        };
+        let below = "1 partitions take no publishes under `ALL`: they are below their minimum of in-sync replicas";
+        assert_eq!(outages(partition(3, 1, true)), [below]);
+        assert_eq!(outages(partition(3, 2, true)), [""; 0]);
+        assert_eq!(outages(AgreedPartition { readonly: true, ..partition(3, 1, true) }), [""; 0]);
+        assert!(PartitionCounts { blocked: 1, ..PartitionCounts::default() }.outages()[0].contains("broken links"));
     }
 }

@@ -10,14 +10,14 @@ use liftbridge_metadata_raft::FEATURE_LEVEL;
 use liftbridge_partition::TrafficCounts;
 use liftbridge_types::{BrokerId, StreamId};
 
-use crate::admin::administration::TroubledPage;
+use crate::admin::administration::{StorageTroubles, TroubledPage};
 use crate::broker::AdminCalls;
 use crate::node::Node;
 use crate::peers::PeerError;
 use crate::peers::calls::{AskCommitted, AskReport};
 use crate::reports::{
-    CommittedOffsets, GroupLag, PartitionUse, RATE_INTERVAL, RELEASE, ReportTopic, ServerReport, ShownSetting,
-    StreamDetails, StreamUse,
+    CertificateTroubles, CommittedOffsets, GroupLag, PartitionUse, RATE_INTERVAL, RELEASE, ReportTopic, ServerReport,
+    ShownSetting, StreamDetails, StreamUse,
 };
 use crate::streams::LocalStream;
 
@@ -48,6 +48,11 @@ impl AdminCalls<'_> {
         self.node.settings.get_or_init(|| Box::new(settings));
     }
 
+    /// Gives the broker a check of the certificates in use, for the cluster's health.
+    pub fn report_certificates(self, check: impl Fn() -> CertificateTroubles + Send + Sync + 'static) {
+        self.node.certificates.get_or_init(|| Box::new(check));
+    }
+
     /// Measures the rates of traffic until the broker is gone. Without this, reports have none.
     pub fn measure_rates(self) -> impl Future<Output = ()> + use<> {
         let node: Weak<Node> = Arc::downgrade(self.node);
@@ -70,6 +75,7 @@ impl AdminCalls<'_> {
 impl AdminCalls<'_> {
     pub(crate) async fn report(self, AskReport { topic, index }: AskReport) -> ServerReport {
         let Node { member, replicas, histories, settings, .. } = &**self.node;
+        let storage = self.node.storage_troubles(TroubledPage { skipped: 0, count_max: 0 }, |_| false);
         let mut report = ServerReport {
             release: RELEASE.to_owned(),
             revision: self.node.revision.map(str::to_owned),
@@ -77,7 +83,8 @@ impl AdminCalls<'_> {
             incarnation: member.broker_life().incarnation,
             disk_free_bytes: replicas.volume.free_bytes(),
             disk_size_bytes: replicas.volume.size_bytes(),
-            troubles: self.troubles(),
+            outages: storage.outages.clone(),
+            troubles: self.troubles(storage),
             schema_registry: self.node.schemas.config.source.name().to_owned(),
             rates: histories.traffic.lock().rates.iter().copied().collect(),
             raft: Some(member.metadata.progress()),
@@ -92,6 +99,7 @@ impl AdminCalls<'_> {
             ReportTopic::Sizes => report.sizes = self.led_sizes(),
             ReportTopic::Moves => {
                 report.sizes = self.moving_sizes();
+                report.offline = self.moving_offline();
                 report.move_traffic = replicas.host.move_traffic();
             }
             ReportTopic::Streams => {
@@ -161,8 +169,7 @@ impl AdminCalls<'_> {
         StreamDetails { partitions: partitions.collect(), rates: self.node.histories.traffic.lock().rates_of(id) }
     }
 
-    fn troubles(self) -> Vec<String> {
-        let storage = self.node.storage_troubles(TroubledPage { skipped: 0, count_max: 0 }, |_| false);
+    fn troubles(self, storage: StorageTroubles) -> Vec<String> {
         let count = |count: usize, state| (count > 0).then(|| format!("{count} partitions are {state}"));
         let troubles = [
             storage.metadata_failure.map(|failure| format!("the metadata log has failed: {failure}")),
@@ -178,6 +185,7 @@ impl AdminCalls<'_> {
             .into_iter()
             .flatten()
             .chain(storage.shortages.iter().map(ToString::to_string))
+            .chain(storage.clock_trouble)
             .chain(storage.full_tables)
             .chain(storage.transaction_trouble)
             .chain(storage.awaited_records)
@@ -185,6 +193,7 @@ impl AdminCalls<'_> {
             .chain(storage.schema_trouble)
             .chain(storage.link_trouble)
             .chain(storage.differences)
+            .chain(storage.certificates)
             .chain(of_archive)
             .collect()
     }

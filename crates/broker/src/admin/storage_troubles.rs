@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use liftbridge_coordinator::WARNING_PREFIX;
+use liftbridge_metadata_raft::Partition as AgreedPartition;
 use liftbridge_partition::Partition;
 
 use crate::admin::administration::{ReplicaStorage, StorageTroubles, TroubledPage, TroubledReplica};
@@ -26,6 +27,9 @@ impl Node {
     pub(crate) fn storage_troubles(&self, page: TroubledPage, sees: impl Fn(&str) -> bool) -> StorageTroubles {
         let ReplicasInTrouble { mut offline, mut damaged } = self.replicas.replicas_in_trouble();
         let (offline_count, damaged_count) = (offline.len(), damaged.len());
+        let certificates = self.certificates.get().map(|check| check()).unwrap_or_default();
+        let refused = certificates.is_refused_by_clients.then(|| "clients cannot connect to it".to_owned());
+        let outages = self.storage_outages(&offline).into_iter().chain(refused).collect();
         sort(&mut offline);
         damaged.retain(|replica| !replica.published_state().has_failed().0);
         sort(&mut damaged);
@@ -52,11 +56,37 @@ impl Node {
             link_trouble: self.link_trouble(),
             clock_trouble: self.replicas.host.clock_trouble(),
             differences,
+            certificates: certificates.lines,
+            outages,
             network_trouble: self.external.get().and_then(|external| external.trouble()),
             offline_count,
             damaged_count,
             replicas: listed.collect(),
         }
+    }
+
+    /// How this broker's storage keeps clients from working. A failed replica of a partition that another server leads
+    /// is only a missing copy.
+    fn storage_outages(&self, offline: &[Arc<Partition>]) -> Vec<String> {
+        let member = &self.member;
+        let mut outages = Vec::from_iter(member.metadata.failure().map(|_| "it can change no metadata".to_owned()));
+        // Other servers may have taken over the partitions that the old metadata here still shows.
+        if member.is_cut_off() {
+            return outages;
+        }
+        let is_disk_useless = self.replicas.host.full_disk().is_some() || member.disk.is_out_of_service();
+        let state = member.metadata.state();
+        let is_led_here = |agreed: &AgreedPartition| agreed.leader.as_ref() == Some(&member.id);
+        let agreed = offline.iter().filter_map(|replica| {
+            let route = replica.route();
+            state.streams().get(route.stream.as_str())?.partition(route.partition)
+        });
+        let offline_count = agreed.filter(|agreed| is_led_here(agreed)).count();
+        outages.extend((offline_count > 0).then(|| format!("{offline_count} partitions that it leads are offline")));
+        if is_disk_useless && state.partitions_on(&member.id).any(|(.., it)| is_led_here(it) && !it.readonly) {
+            outages.push("it leads partitions, and its disk takes no messages".to_owned());
+        }
+        outages
     }
 }
 

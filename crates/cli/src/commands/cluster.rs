@@ -33,13 +33,15 @@ pub(crate) enum ClusterCommand {
     /// Every member is asked about its own files, because only it knows their state.
     ///
     /// Exit codes:
-    ///   0 all is well
+    ///   0 all is well, perhaps with warnings
     ///   1 something is degraded: partitions lack in-sync replicas, stored messages are known to be
-    ///     damaged, a member is not heard of or could not be asked, servers have different
-    ///     policy files, an audit log loses records, replicas or votes are not spread over racks,
-    ///     or a disk is slow or nearly full
-    ///   2 something is unavailable: partitions have no leader or are offline because their storage
-    ///     failed, a metadata log failed, or the cluster has no controller
+    ///     damaged, a member is not heard of, cut off or could not be asked, a link between servers
+    ///     is broken, a peer certificate has expired, servers have different policy files, an audit
+    ///     log loses records, replicas or votes are not spread over racks, or a disk is slow or
+    ///     nearly full
+    ///   2 some client cannot work: partitions have no leader, are offline at their leader, or have
+    ///     too few replicas to commit, a certificate for clients has expired, a metadata log failed,
+    ///     or no server that answers has a controller
     ///   3 no broker could be reached
     #[command(verbatim_doc_comment)]
     Health(troubled::TroubledArguments),

@@ -1,5 +1,6 @@
 //! What servers report of their cluster: its members, and what is wrong.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use liftbridge_types::{Offset, PartitionId};
@@ -87,12 +88,38 @@ pub struct ReplicaStorage {
 /// The cluster as one of its members knows it, and the storage problems that each member reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterSurvey {
-    /// The answer of the first member.
+    /// The answer of a member that has contact with the controller, if there is one. Otherwise the first answer.
     pub status: ClusterStatus,
     /// What each member reports of its own files, ordered by id. Members that clients cannot reach are missing.
     pub servers: Vec<SurveyedServer>,
     /// Servers that belong to another cluster, although this client was started with their addresses.
     pub strangers: Vec<Stranger>,
+}
+
+/// A survey of a cluster, with what its members have found out about its health.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HealthSurvey {
+    /// The cluster, and the storage problems of its members.
+    pub survey: ClusterSurvey,
+    /// The findings of the members that have answered, by id. Earlier releases have none.
+    pub findings: BTreeMap<String, HealthFindings>,
+}
+
+/// What one member has found out about the health of its cluster. Each outage keeps some client from working.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HealthFindings {
+    /// Whether the member has not heard from the controller for a while. Its findings may be out of date.
+    pub is_cut_off: bool,
+    /// The ids of the members to which it has no connection.
+    pub unreachable: Vec<String>,
+    /// Outages of partitions that have a leader, one line for each kind.
+    pub cluster_outages: Vec<String>,
+    /// One line for each pair of live servers that do not reach each other.
+    pub broken_links: Vec<String>,
+    /// Outages that only this member knows. Its [`StorageTroubles`] have the causes.
+    pub server_outages: Vec<String>,
 }
 
 /// A server of another cluster.

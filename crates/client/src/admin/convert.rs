@@ -6,7 +6,7 @@ use liftbridge_proto::v1 as wire;
 use liftbridge_types::{Offset, PartitionId};
 
 use crate::admin::{
-    ClusterStatus, ExplainedLog, ExplainedPartition, ExplainedReplica, Member, MemberState, MemberVote,
+    ClusterStatus, ExplainedLog, ExplainedPartition, ExplainedReplica, HealthFindings, Member, MemberState, MemberVote,
     PartitionCounts, ReplicaStorage, StorageTroubles, TroubledPartition, TroubledReplica,
 };
 
@@ -23,6 +23,13 @@ pub(super) fn cluster_status(response: wire::ClusterStatusResponse) -> ClusterSt
         storage: storage_troubles(response.storage.unwrap_or_default()),
         warnings: response.warnings,
     }
+}
+
+/// `None` for a server whose release reports none.
+pub(super) fn health_findings(response: &wire::ClusterStatusResponse) -> Option<HealthFindings> {
+    let wire::HealthFindings { cluster_outages, broken_links, server_outages, unreachable } =
+        response.findings.clone()?;
+    Some(HealthFindings { is_cut_off: response.cut_off, unreachable, cluster_outages, broken_links, server_outages })
 }
 
 fn storage_troubles(troubles: wire::StorageTroubles) -> StorageTroubles {

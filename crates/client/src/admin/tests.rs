@@ -109,6 +109,25 @@ async fn every_member_is_asked_how_its_own_files_are() {
 }
 
 #[tokio::test]
+async fn a_survey_has_the_status_of_a_member_that_is_not_cut_off() {
+    let broker = MockBroker::start().await;
+    let other = broker.start_another().await;
+    for (of, cut_off) in [(&broker, true), (&other, false)] {
+        of.script().admin.status = wire::ClusterStatusResponse {
+            answered_by: of.id(),
+            controller: other.id(),
+            cut_off,
+            members: vec![member(&broker), member(&other)],
+            findings: Some(wire::HealthFindings::default()),
+            ..wire::ClusterStatusResponse::default()
+        };
+    }
+    let health = broker.client().await.survey_health(TroubledPage { skipped: 0, max: 1 }).await.unwrap();
+    assert_eq!(health.survey.status.answered_by, other.id());
+    assert_eq!([&broker, &other].map(|of| health.findings[&of.id()].is_cut_off), [true, false]);
+}
+
+#[tokio::test]
 async fn a_member_that_cannot_be_removed_says_why() {
     let broker = MockBroker::start().await;
     let client = broker.client().await;

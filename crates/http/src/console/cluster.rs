@@ -28,23 +28,40 @@ async fn survey(call: &Call<'_>) -> Result<(ClusterDescription, Vec<(BrokerId, R
     ))
 }
 
+/// What keeps clients from working.
+fn outages(cluster: &ClusterDescription, reports: &[(BrokerId, Reported)]) -> Vec<String> {
+    let mut outages = Vec::new();
+    if cluster.controller.is_none() || cluster.is_cut_off {
+        outages.push("This server has no contact with a controller. Other servers may have one.".to_owned());
+        outages.extend(cluster.unreachable.iter().map(|id| format!("This server cannot reach server {id}.")));
+    }
+    let leaderless = cluster.counts.leaderless;
+    outages.extend((leaderless > 0).then(|| format!("Partitions without a leader: {leaderless}.")));
+    outages.extend(cluster.counts.outages().iter().map(|outage| format!("Cluster: {outage}.")));
+    for (id, reported) in reports {
+        let of_server = reported.iter().flatten().flat_map(|report| &report.outages);
+        outages.extend(of_server.map(|outage| format!("Server {id}: {outage}.")));
+    }
+    outages
+}
+
 pub(super) async fn overview(call: &Call<'_>) -> Result<Value, Refusal> {
     let (cluster, reports) = survey(call).await?;
-    let (counts, count) =
-        (cluster.counts, |count: usize, what| (count > 0).then(|| format!("Partitions {what}: {count}.")));
-    let outages = [
-        (cluster.controller.is_none() || cluster.is_cut_off)
-            .then(|| "This server hears from no controller.".to_owned()),
-        count(counts.leaderless, "without a leader"),
-    ];
-    let mut reasons: Vec<String> = outages.into_iter().flatten().collect();
+    let counts = cluster.counts;
+    let count = |count: usize, what| (count > 0).then(|| format!("Partitions {what}: {count}."));
+    let mut reasons = outages(&cluster, &reports);
     let is_unavailable = !reasons.is_empty();
     reasons.extend(count(counts.at_minimum, "at or below their minimum of in-sync replicas"));
     reasons.extend(count(counts.under_replicated, "that lack in-sync replicas"));
+    reasons.extend(cluster.broken_links.iter().map(|link| format!("Cluster: {link}.")));
     reasons.extend(call.broker.admin().placement_troubles().iter().map(|it| format!("Cluster: {}.", it.text)));
     let mut warnings = Vec::new();
     for (id, reported) in &reports {
-        reasons.extend(reported.is_err().then(|| format!("Server {id} does not answer.")));
+        if reported.is_err() {
+            reasons.push(format!("Server {id} does not answer."));
+        } else if cluster.members.iter().any(|member| member.id == *id && member.state == MemberState::Fenced) {
+            reasons.push(format!("Server {id} runs, but is cut off from the controller."));
+        }
         for trouble in reported.iter().flatten().flat_map(|report| &report.troubles) {
             match trouble.strip_prefix(WARNING_PREFIX) {
                 Some(warning) => warnings.push(format!("Server {id}: {warning}.")),

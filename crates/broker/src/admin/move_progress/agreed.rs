@@ -1,11 +1,14 @@
 //! What the metadata says about each move: which copies are missing, and what the move waits for.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use liftbridge_metadata_raft::{
     BalancingHold, ClusterState, DiskSpeed, Move, MoveOrigin, MoveReason, MoveStage, Partition, PartitionName,
 };
 use liftbridge_types::BrokerId;
+
+use crate::reports::ServerReport;
 
 /// A move with the state of its partition.
 #[derive(Clone, Debug)]
@@ -15,6 +18,19 @@ pub(super) struct AgreedMove {
     /// The new replicas that are not in sync yet.
     pub(super) receivers: Vec<BrokerId>,
     pub(super) wait: MoveWait,
+}
+
+impl AgreedMove {
+    /// Names an offline replica as the cause, if the metadata shows none. Only the replica's own server knows of it.
+    pub(super) fn note_offline_replica(&mut self, reports: &BTreeMap<BrokerId, ServerReport>) {
+        let key = (self.job.partition.stream_id, self.job.partition.partition);
+        let offline = self.leader.iter().chain(self.job.to.iter()).find_map(|id| {
+            Some(MoveWait::Offline { server: id.clone(), reason: reports.get(id)?.offline.get(&key)?.clone() })
+        });
+        if let Some(offline) = offline.filter(|_| self.wait.ends_by_itself() && self.wait != MoveWait::Slot) {
+            self.wait = offline;
+        }
+    }
 }
 
 /// What a move waits for.
@@ -27,6 +43,14 @@ pub(super) enum MoveWait {
     ServerDown(BrokerId),
     FullDisk(BrokerId),
     SlowDisk(BrokerId),
+    BrokenLink {
+        leader: BrokerId,
+        follower: BrokerId,
+    },
+    Offline {
+        server: BrokerId,
+        reason: String,
+    },
     Copy(Vec<BrokerId>),
     PausedCopy(Vec<BrokerId>),
     /// A replica from before the move is out of sync, and must catch up first.
@@ -52,6 +76,10 @@ impl fmt::Display for MoveWait {
             Self::ServerDown(id) => write!(f, "`{id}`, which is down"),
             Self::FullDisk(id) => write!(f, "`{id}`, whose disk is full"),
             Self::SlowDisk(id) => write!(f, "`{id}`, whose disk is slow"),
+            Self::BrokenLink { leader, follower } => {
+                write!(f, "the link between `{leader}` and `{follower}`, which is broken")
+            }
+            Self::Offline { server, reason } => write!(f, "`{server}`, whose replica is offline: {reason}"),
             Self::Copy(ids) => write!(f, "the copy to `{}`", listed(ids)),
             Self::PausedCopy(ids) => write!(f, "the copy of the paused partition to `{}`", listed(ids)),
             Self::CatchUp(id) => write!(f, "`{id}`, whose replica is not in sync"),
@@ -112,10 +140,10 @@ fn wait_of(state: &ClusterState, job: &Move, partition: &Partition, receivers: &
     if state.brokers().get(leader).is_none_or(|broker| broker.fenced) {
         return MoveWait::ServerDown(leader.clone());
     }
-    if let Some(trouble) = receivers.iter().find_map(|id| trouble_of(state, id)) {
+    if let Some(trouble) = receivers.iter().find_map(|id| trouble_of(state, leader, id)) {
         return trouble;
     }
-    let catch_up = |id: &BrokerId| trouble_of(state, id).unwrap_or_else(|| MoveWait::CatchUp(id.clone()));
+    let catch_up = |id: &BrokerId| trouble_of(state, leader, id).unwrap_or_else(|| MoveWait::CatchUp(id.clone()));
     if job.stage == MoveStage::Queued {
         let hold = if job.origin == MoveOrigin::Balancer { state.balancing_hold() } else { None };
         let awaited = state.replica_awaited_by(job).map(catch_up);
@@ -128,12 +156,15 @@ fn wait_of(state: &ClusterState, job: &Move, partition: &Partition, receivers: &
     job.to.iter().find(|id| !partition.isr.contains(id)).map_or(MoveWait::Handover, catch_up)
 }
 
-/// What keeps the replicas on a server from getting in sync.
-fn trouble_of(state: &ClusterState, id: &BrokerId) -> Option<MoveWait> {
+/// What keeps the replicas on a server from getting in sync with `leader`.
+fn trouble_of(state: &ClusterState, leader: &BrokerId, id: &BrokerId) -> Option<MoveWait> {
     match state.brokers().get(id).filter(|broker| !broker.fenced) {
         None => Some(MoveWait::ServerDown(id.clone())),
         Some(broker) if broker.disk.is_full => Some(MoveWait::FullDisk(id.clone())),
         Some(broker) if broker.disk.speed != DiskSpeed::Normal => Some(MoveWait::SlowDisk(id.clone())),
+        Some(_) if !state.brokers().are_linked(leader, id) => {
+            Some(MoveWait::BrokenLink { leader: leader.clone(), follower: id.clone() })
+        }
         Some(_) => None,
     }
 }

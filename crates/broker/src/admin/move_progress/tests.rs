@@ -121,3 +121,15 @@ fn the_sums_cover_the_queued_moves_that_the_list_leaves_out() {
     assert_eq!(scene.seconds_left(100), Some(20_008));
     assert_eq!([report.moves[0].time_left, report.moves[1].time_left], [Some(Duration::from_secs(8)), None]);
 }
+
+#[test]
+fn a_move_to_an_offline_replica_names_the_reason_and_has_no_time() {
+    let mut scene = Scene::running();
+    let name = &scene.moves[0].job.partition;
+    let offline = [((name.stream_id, name.partition), "no master key".to_owned())];
+    scene.reports.entry(server("b")).or_default().offline = offline.into();
+    scene.moves[0].note_offline_replica(&scene.reports);
+    let report = scene.report(100);
+    assert_eq!(report.moves[0].waits_for, "`b`, whose replica is offline: no master key");
+    assert_eq!([report.time_left, report.moves[0].time_left], [None; 2]);
+}

@@ -62,7 +62,7 @@ impl StatusView {
     }
 
     fn text(&self) -> String {
-        let controller = self.controller.as_deref().unwrap_or("none");
+        let controller = self.controller.as_deref().unwrap_or(if self.cut_off { "unknown" } else { "none" });
         let archive = self.archive.as_ref().map(|archive| format!("\narchive     {archive}")).unwrap_or_default();
         let cut_off = match self.cut_off {
             true => format!("\n`{}` answered and does not hear from the controller: this may be old", self.answered_by),

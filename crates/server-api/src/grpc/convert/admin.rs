@@ -90,6 +90,12 @@ pub(crate) fn keys_report(report: KeysReport) -> v1::MasterKeysResponse {
 
 /// The wire form of a cluster's status.
 pub(crate) fn cluster_status(described: ClusterDescription, warnings: Vec<String>) -> v1::ClusterStatusResponse {
+    let findings = v1::HealthFindings {
+        cluster_outages: described.counts.outages(),
+        broken_links: described.broken_links,
+        server_outages: described.storage.outages.clone(),
+        unreachable: described.unreachable.iter().map(name).collect(),
+    };
     v1::ClusterStatusResponse {
         cluster_id: described.cluster_id,
         feature_level: described.feature_level,
@@ -101,6 +107,7 @@ pub(crate) fn cluster_status(described: ClusterDescription, warnings: Vec<String
         troubled: described.troubled.iter().map(troubled).collect(),
         storage: Some(storage_troubles(described.storage)),
         warnings,
+        findings: Some(findings),
     }
 }
 
@@ -121,6 +128,7 @@ fn storage_troubles(troubles: StorageTroubles) -> v1::StorageTroubles {
             .chain(troubles.schema_trouble)
             .chain(troubles.link_trouble)
             .chain(troubles.differences)
+            .chain(troubles.certificates)
             .collect(),
         offline: count(troubles.offline_count),
         damaged: count(troubles.damaged_count),

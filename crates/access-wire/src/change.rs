@@ -44,6 +44,15 @@ impl Wire for AccessChange {
                 };
                 Change::PutUser(v1::PutUserRequest { name: name.to_string(), verifiers: verifiers.expose(), only_if })
             }
+            Self::RotatePassword { name, verifiers, ends_at } => Change::RotatePassword(v1::RotatePasswordCommand {
+                name: name.to_string(),
+                verifiers: verifiers.expose(),
+                ends_at: ends_at.as_nanos(),
+            }),
+            Self::EndOverlap { name, if_over_at } => Change::EndOverlap(v1::EndOverlapCommand {
+                name: name.to_string(),
+                if_over_at: if_over_at.map(Timestamp::as_nanos),
+            }),
             Self::RemoveUser(name) => Change::RemoveUser(v1::RemoveNamedRequest { name: name.to_string() }),
             Self::PutQuota(holder, quota) => Change::PutQuota((holder.clone(), *quota).to_wire()),
             Self::RemoveQuota(holder, limits) => Change::RemoveQuota(v1::RemoveQuotaRequest {
@@ -58,8 +67,8 @@ impl Wire for AccessChange {
             Self::Found { mode, user } => {
                 let user = user.as_ref().map(|(name, it)| v1::User {
                     name: name.to_string(),
-                    version: 0,
                     verifiers: it.expose(),
+                    ..v1::User::default()
                 });
                 Change::Found(v1::FoundAccessCommand { mode: mode.to_wire(), user })
             }
@@ -89,6 +98,13 @@ impl Wire for AccessChange {
                 };
                 let (name, verifiers) = user(&it.name, &it.verifiers)?;
                 Self::PutUser { name, verifiers, write }
+            }
+            Change::RotatePassword(it) => {
+                let (name, verifiers) = user(&it.name, &it.verifiers)?;
+                Self::RotatePassword { name, verifiers, ends_at: Timestamp::from_nanos(it.ends_at) }
+            }
+            Change::EndOverlap(it) => {
+                Self::EndOverlap { name: name(&it.name)?, if_over_at: it.if_over_at.map(Timestamp::from_nanos) }
             }
             Change::RemoveUser(it) => Self::RemoveUser(name(&it.name)?),
             Change::PutQuota(it) => Wire::from_wire(it).map(|(holder, quota)| Self::PutQuota(holder, quota))?,

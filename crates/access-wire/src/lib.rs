@@ -4,6 +4,7 @@
 //! number, exists once.
 
 mod change;
+mod password;
 mod quota;
 mod rule;
 mod snapshot;

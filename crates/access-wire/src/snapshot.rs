@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_auth::{AccessMode, AccessState, DecoyKey, Holder, PublicKey, Quota, TokenKey, User, check_name};
+use liftbridge_auth::{
+    AccessMode, AccessState, DecoyKey, FormerPassword, Holder, Overlap, PublicKey, Quota, TokenKey, User, check_name,
+};
 use liftbridge_proto::v1;
 use liftbridge_types::Timestamp;
 
@@ -23,7 +25,12 @@ impl Wire for AccessState {
             name: name.to_string(),
             version: user.version,
             verifiers: user.verifiers.expose(),
+            overlap: user.overlap.as_ref().map(Wire::to_wire),
         });
+        let former = |it: &Arc<FormerPassword>| v1::FormerPassword {
+            name: it.name.to_string(),
+            verifiers: it.verifiers.expose(),
+        };
         v1::AccessSnapshot {
             version: self.version,
             revision: self.revision,
@@ -31,6 +38,7 @@ impl Wire for AccessState {
             rules: self.rules.iter().map(Wire::to_wire).collect(),
             roles: roles.collect(),
             users: users.collect(),
+            former_passwords: self.former_passwords.iter().map(former).collect(),
             quotas: self.quotas.iter().map(|(holder, quota)| (holder.clone(), *quota).to_wire()).collect(),
             token_keys: self.token_keys.iter().map(Wire::to_wire).collect(),
             decoy_key: self.decoy_key.as_ref().map(Wire::to_wire),
@@ -40,8 +48,12 @@ impl Wire for AccessState {
     fn from_wire(message: v1::AccessSnapshot) -> Result<Self, InvalidMessage> {
         let role =
             |role: v1::Role| Ok((check_name(&role.name).map_err(invalid("roles"))?, all_from_wire(role.members)?));
-        let user = |v1::User { name, version, verifiers }| {
-            user(&name, &verifiers).map(|(name, verifiers)| (name, Arc::new(User { verifiers, version })))
+        let former = |v1::FormerPassword { name, verifiers }| {
+            user(&name, &verifiers).map(|(name, verifiers)| Arc::new(FormerPassword { name, verifiers }))
+        };
+        let user = |v1::User { name, version, verifiers, overlap }| {
+            let overlap = overlap.map(Overlap::from_wire).transpose()?;
+            user(&name, &verifiers).map(|(name, verifiers)| (name, Arc::new(User { verifiers, version, overlap })))
         };
         Ok(Self {
             version: message.version,
@@ -50,10 +62,24 @@ impl Wire for AccessState {
             rules: Arc::new(all_from_wire(message.rules)?),
             roles: Arc::new(message.roles.into_iter().map(role).collect::<Result<_, InvalidMessage>>()?),
             users: Arc::new(message.users.into_iter().map(user).collect::<Result<_, _>>()?),
+            former_passwords: Arc::new(message.former_passwords.into_iter().map(former).collect::<Result<_, _>>()?),
             quotas: Arc::new(all_from_wire::<(Holder, Quota), _>(message.quotas)?),
             token_keys: Arc::new(all_from_wire(message.token_keys)?),
             decoy_key: message.decoy_key.map(DecoyKey::from_wire).transpose()?,
         })
+    }
+}
+
+impl Wire for Overlap {
+    type Message = v1::Overlap;
+
+    fn to_wire(&self) -> v1::Overlap {
+        v1::Overlap { ends_at: self.ends_at.as_nanos(), version: self.version, verifiers: self.verifiers.expose() }
+    }
+
+    fn from_wire(message: v1::Overlap) -> Result<Self, InvalidMessage> {
+        let verifiers = message.verifiers.parse().map_err(invalid("overlap"))?;
+        Ok(Self { verifiers, version: message.version, ends_at: Timestamp::from_nanos(message.ends_at) })
     }
 }
 

@@ -25,9 +25,9 @@ pub use certificate::{CertificateField, UnknownField, UnnamedCertificate};
 pub use identity::{Identity, InvalidSuperuser, Source, Superuser};
 pub use login::{
     Claims, DecoyKey, FailedLogins, Found, ITERATIONS, ITERATIONS_DEFAULT, InvalidPassword, InvalidToken,
-    InvalidVerifier, Jws, Password, PublicKey, SALT_BYTES, ScramClient, ScramError, ScramHash, ScramServer, ScramStart,
-    SigningKey, StoreAnswer, StoreError, TOKEN_BYTES_MAX, TOKEN_ROOM_BYTES, TokenIssuer, UserStore, Verifier,
-    Verifiers,
+    InvalidVerifier, Jws, KnownPasswords, Mistake, Password, PublicKey, SALT_BYTES, Salt, ScramClient, ScramError,
+    ScramHash, ScramServer, ScramStart, SigningKey, Standing, StoreAnswer, StoreError, TOKEN_BYTES_MAX,
+    TOKEN_ROOM_BYTES, TokenIssuer, UserStore, Verifier, Verifiers, salted_verifiers,
 };
 pub use owner::{Owner, Share};
 pub use quotas::{Bucket, Holder, InvalidHolder, Limit, Network, Quota, Ticket};
@@ -37,6 +37,6 @@ pub use rules::{
 };
 pub use shell::shell_word;
 pub use state::{
-    AccessChange, AccessLists, AccessMode, AccessRejection, AccessState, CHANGED_RULES_MAX, Member, RejectionKind,
-    TokenKey, User, UserWrite,
+    AccessChange, AccessLists, AccessMode, AccessRejection, AccessState, CHANGED_RULES_MAX, FormerPassword, Member,
+    OVERLAPS, Overlap, RejectionKind, Rotation, TokenKey, User, UserWrite,
 };

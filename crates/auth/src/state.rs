@@ -6,6 +6,7 @@
 mod apply;
 mod change;
 mod lists;
+mod passwords;
 #[cfg(test)]
 mod tests;
 
@@ -20,6 +21,7 @@ use liftbridge_types::Timestamp;
 pub use apply::CHANGED_RULES_MAX;
 pub use change::{AccessChange, AccessRejection, RejectionKind, UserWrite};
 pub use lists::AccessLists;
+pub use passwords::{FormerPassword, OVERLAPS, Overlap, Rotation};
 
 use crate::login::{DecoyKey, PublicKey, Verifiers};
 use crate::quotas::{Holder, Quota};
@@ -40,6 +42,8 @@ pub struct AccessState {
     pub roles: Arc<BTreeMap<Arc<str>, BTreeSet<Member>>>,
     /// The users of the store `agreed`.
     pub users: Arc<BTreeMap<Arc<str>, Arc<User>>>,
+    /// The passwords that users have had, the oldest first. They outlast their users.
+    pub former_passwords: Arc<Vec<Arc<FormerPassword>>>,
     /// The quotas. None of them is empty.
     pub quotas: Arc<BTreeMap<Holder, Quota>>,
     /// The keys with which servers sign tokens, the oldest first.
@@ -113,8 +117,10 @@ impl fmt::Display for Member {
 pub struct User {
     /// What its password is checked against.
     pub verifiers: Verifiers,
-    /// The index at which its password was set. A login ends when this changes.
+    /// The index at which its password was set. A login ends when no valid password has its version.
     pub version: u64,
+    /// Its old password, during a rotation.
+    pub overlap: Option<Overlap>,
 }
 
 /// The key with which one run of a server signs tokens.

@@ -16,6 +16,7 @@ use crate::accounts::AppliedLimit;
 use crate::caller::Caller;
 use crate::denials::Denial;
 use crate::needs::Need;
+use crate::overlaps::without_old_password;
 use crate::permissions::Permissions;
 use crate::refusal::Refusal;
 
@@ -87,7 +88,7 @@ impl Caller {
     }
 
     async fn commit(&self, broker: &Broker, call: &'static str, change: AccessChange) -> Result<Changed, AccessError> {
-        let (before, mut afters) = describe(&change, &self.permissions().view.state);
+        let (before, mut afters) = describe(&change, &self.permissions().view.state, self.gate().cluster_time());
         let mut record = self.begin_record(call, Resource::CLUSTER);
         (record.before, record.after) = (before, afters.pop().unwrap_or_default());
         let committed = match self.check_change(broker, &change) {
@@ -117,7 +118,10 @@ impl Caller {
             _ if !broker.access().is_registered() => {
                 Err(Refusal::Unavailable(broker.ready().err().unwrap_or_default()).into())
             }
-            AccessChange::PutUser { name, .. } | AccessChange::RemoveUser(name)
+            AccessChange::PutUser { name, .. }
+            | AccessChange::RotatePassword { name, .. }
+            | AccessChange::EndOverlap { name, .. }
+            | AccessChange::RemoveUser(name)
                 if (permissions.view.mode == AccessMode::Enforce
                     || permissions.view.state.users.contains_key(name))
                     && !permissions.is_superuser
@@ -235,6 +239,8 @@ fn name_and_right(change: &AccessChange) -> Option<(&'static str, Action)> {
         AccessChange::PutRole { .. } => ("PutRole", Action::ManageAccess),
         AccessChange::RemoveRole(_) => ("RemoveRole", Action::ManageAccess),
         AccessChange::PutUser { .. } => ("PutUser", Action::ManageUsers),
+        AccessChange::RotatePassword { .. } => ("RotatePassword", Action::ManageUsers),
+        AccessChange::EndOverlap { .. } => ("EndOverlap", Action::ManageUsers),
         AccessChange::RemoveUser(_) => ("RemoveUser", Action::ManageUsers),
         AccessChange::PutQuota(..) => ("PutQuota", Action::ManageQuotas),
         AccessChange::RemoveQuota(..) => ("RemoveQuota", Action::ManageQuotas),
@@ -243,7 +249,7 @@ fn name_and_right(change: &AccessChange) -> Option<(&'static str, Action)> {
 }
 
 /// What the change replaces, and what it asks for. A long list takes several records. No text has a verifier.
-fn describe(change: &AccessChange, state: &AccessState) -> (String, Vec<String>) {
+fn describe(change: &AccessChange, state: &AccessState, now: Timestamp) -> (String, Vec<String>) {
     let quota_of = |holder| state.quotas.get(holder).map(|quota| format!("{holder}: {quota}")).unwrap_or_default();
     let user_of =
         |name: &str| if state.users.contains_key(name) { Target::User(name.into()).to_string() } else { String::new() };
@@ -260,6 +266,11 @@ fn describe(change: &AccessChange, state: &AccessState) -> (String, Vec<String>)
         }
         AccessChange::RemoveRole(name) => (format!("role:{name}"), Vec::new()),
         AccessChange::PutUser { name, .. } => (user_of(name), vec![format!("{name} with a new password")]),
+        AccessChange::RotatePassword { name, ends_at, .. } => {
+            let seconds = ends_at.since(now).as_secs_f64().ceil();
+            (user_of(name), vec![format!("{name} with a new password, and with the old one for {seconds} s")])
+        }
+        AccessChange::EndOverlap { name, .. } => (user_of(name), vec![without_old_password(name)]),
         AccessChange::RemoveUser(name) => (name.to_string(), Vec::new()),
         AccessChange::PutQuota(holder, quota) => (quota_of(holder), vec![format!("{holder}: {quota}")]),
         AccessChange::RemoveQuota(holder, limits) => {

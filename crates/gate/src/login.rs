@@ -33,7 +33,10 @@ impl Shared {
     fn is_current(&self, state: &AccessState, Login { identity, user_version, .. }: &Login) -> bool {
         match identity.source {
             Source::Anonymous | Source::Certificate | Source::Nats | Source::Local | Source::Oidc => true,
-            Source::Agreed => state.users.get(&identity.name).is_some_and(|user| user.version == *user_version),
+            Source::Agreed => state
+                .users
+                .get(&identity.name)
+                .is_some_and(|user| user.accepts_version(*user_version, self.cluster_time())),
             Source::File | Source::Ldap | Source::Sql => {
                 self.store(identity.source).is_some_and(|store| store.is_current(&identity.name, *user_version))
             }
@@ -89,8 +92,22 @@ impl GateSession {
         }
         counter!(LOGINS, "result" => "ok", "store" => login.identity.source.name()).increment(1);
         let actor = Actor { identity: login.identity.clone(), ..self.actor().clone() };
-        let event =
-            Event { actor: Some(&actor), token_id: login.token_id.as_deref(), ..Event::new(Class::Login, "Login") };
+        // So an operator sees which programs still need the overlap.
+        let is_old = login.identity.source == Source::Agreed
+            && self
+                .gate()
+                .view()
+                .state
+                .users
+                .get(&login.identity.name)
+                .is_some_and(|it| it.version > login.user_version);
+        let reason = is_old.then_some("the old password of an overlap");
+        let event = Event {
+            actor: Some(&actor),
+            token_id: login.token_id.as_deref(),
+            reason,
+            ..Event::new(Class::Login, "Login")
+        };
         self.gate().record(&event);
         login
     }

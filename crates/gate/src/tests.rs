@@ -197,3 +197,35 @@ async fn the_owner_of_an_old_queue_counts_as_removed_if_no_store_has_its_name() 
         assert_eq!(&*find(name).await.unwrap().identity().name, name);
     }
 }
+
+/// Logs `ada` in by SCRAM from the address that ends with `host`.
+async fn prove(gate: &Gate, host: u8, password: &str) -> Result<(), Refusal> {
+    let transport = Transport::Tls(([10, 0, 0, host], 1).into(), None);
+    let gate_session = gate.visit(ConnectionInfo { protocol: Protocol::Kafka, transport });
+    let (mut client, first) = ScramClient::begin(ScramHash::Sha256, "ada", "nonce");
+    let SaslStep::Challenge(round, challenge) = gate_session.begin_sasl("SCRAM-SHA-256", first.as_bytes()).await?
+    else {
+        panic!("SCRAM has two rounds");
+    };
+    round.finish(client.prove(&Password::new(password).unwrap(), &challenge).unwrap().as_bytes()).await.map(drop)
+}
+
+#[tokio::test]
+async fn scram_guesses_lock_out_their_address_but_former_passwords_do_not() {
+    let (_, broker) = gate_with(&[], AuditLog::off()).await;
+    let gate = Gate::in_front_of(&broker);
+    for password in ["first", "second", "right"] {
+        let verifiers = Verifiers::new(&Password::new(password).unwrap(), &[1; SALT_BYTES], 4096);
+        let change = AccessChange::PutUser { name: "ada".into(), verifiers, write: UserWrite::Any };
+        broker.access().change_access(Authorized::internal(change)).await.unwrap();
+    }
+    tokio::time::pause();
+    for password in ["first", "second"].repeat(12) {
+        assert_eq!(prove(&gate, 1, password).await, Err(Refusal::WrongPassword));
+    }
+    prove(&gate, 1, "right").await.unwrap();
+    for guess in 0..10 {
+        assert_eq!(prove(&gate, 2, &guess.to_string()).await, Err(Refusal::WrongPassword));
+    }
+    assert_eq!(prove(&gate, 2, "right").await, Err(Refusal::WrongPassword));
+}

@@ -48,7 +48,13 @@ impl Gate {
                 copy_to_stream(audit.clone(), broker.clone()).await;
             }
         };
-        tokio::join!(copying, self.tend(), self.recheck_users());
+        tokio::join!(
+            copying,
+            self.tend(),
+            self.recheck_users(),
+            self.0.follow_overlaps(),
+            self.0.commit_ends_of_overlaps()
+        );
     }
 
     async fn tend(&self) {

@@ -1,9 +1,11 @@
-//! Sets the passwords of users for clients that cannot send whole verifiers: browsers, and Kafka's tools.
+//! Rotates the passwords of users, and sets them for clients that cannot send whole verifiers: browsers, and Kafka's
+//! tools.
 
 use std::sync::Arc;
 
 use liftbridge_auth::{
-    AccessChange, AccessRejection, Action, Password, RejectionKind, ScramHash, UserWrite, Verifier, Verifiers,
+    AccessChange, AccessRejection, Action, Password, RejectionKind, Rotation, Salt, ScramHash, UserWrite, Verifier,
+    Verifiers, salted_verifiers,
 };
 use liftbridge_boxed::boxed;
 use liftbridge_broker::{Broker, ChangeAccessError};
@@ -17,6 +19,37 @@ use crate::refusal::Refusal;
 const MANAGE: Need<'_> = Need::on_cluster(Action::ManageUsers);
 
 impl Caller {
+    /// The salts that a user's next password should have.
+    ///
+    /// # Errors
+    /// When the client lacks `ManageUsers`.
+    pub fn salts_of(&self, name: &str) -> Result<Vec<Salt>, Refusal> {
+        self.ask(MANAGE).map(|_| self.salts(name))
+    }
+
+    /// The same for the client's own password, which needs no right.
+    pub fn own_salts(&self) -> Vec<Salt> {
+        self.salts(&self.identity().name)
+    }
+
+    fn salts(&self, name: &str) -> Vec<Salt> {
+        self.0.gate.state().passwords_of(name, self.gate().cluster_time()).salts()
+    }
+
+    /// Sets a user's password, and keeps the old one valid for a while.
+    ///
+    /// # Errors
+    /// See [`AccessError`].
+    #[boxed]
+    pub async fn rotate_password(&self, broker: &Broker, rotation: Rotation) -> Result<Changed, AccessError> {
+        self.confirm(&MANAGE)?;
+        let Rotation { name, verifiers, overlap } = rotation;
+        // By a wrong clock, the overlap would be over at once or last too long.
+        let unknown = || Refusal::Unavailable("the servers have not agreed on the time yet".to_owned());
+        let ends_at = broker.confirmed_time().ok_or_else(unknown)?.plus(overlap);
+        self.change_access(broker, AccessChange::RotatePassword { name, verifiers, ends_at }).await
+    }
+
     /// Creates a user, or sets its password.
     ///
     /// # Errors
@@ -33,8 +66,10 @@ impl Caller {
         self.confirm(&MANAGE)?;
         let (place, iterations) =
             (queue_for(&self.gate().logins.derivations).await?, self.gate().config.scram_iterations);
-        let deriving =
-            tokio::task::spawn_blocking(move || (Verifiers::new(&password, &rand::random(), iterations), place).0);
+        let salts = self.salts(&name);
+        let deriving = tokio::task::spawn_blocking(move || {
+            (salted_verifiers(&password, &salts, &rand::random(), iterations), place).0
+        });
         let verifiers = deriving.await.map_err(|_| Refusal::Unavailable("the server is stopping".to_owned()))?;
         self.change_access(broker, AccessChange::PutUser { name, verifiers, write }).await
     }

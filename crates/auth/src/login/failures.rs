@@ -1,7 +1,7 @@
 //! Slows down clients that guess passwords.
 //!
 //! Failures count for a name at one address, and for the address. So an attacker cannot lock a user out from
-//! elsewhere.
+//! elsewhere. Only guesses lead to a lockout, so programs that retry a former password lock no other client out.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -29,25 +29,63 @@ struct Failures {
     at: Duration,
 }
 
+/// What a client with a wrong password has sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mistake {
+    /// A password that the server does not recognize.
+    Guess,
+    /// A password that the name has had.
+    FormerPassword,
+}
+
 /// The recent failures. All times are since the same moment.
 #[derive(Debug, Default)]
 pub struct FailedLogins {
-    of_names: HashMap<(Arc<str>, Network), Failures>,
-    of_addresses: HashMap<Network, Failures>,
+    /// They decide the lockouts.
+    guesses: Counts,
+    /// They decide the delays. So a delay does not tell an attacker that it has hit a former password.
+    all: Counts,
 }
 
 impl FailedLogins {
     /// Whether a login must fail without a look at its password.
     pub fn is_locked_out(&self, name: &str, address: Network, now: Duration) -> bool {
+        self.guesses.is_locked_out(name, address, now)
+    }
+
+    /// Notes a failure. Returns how long its answer waits.
+    pub fn on_failure(&mut self, name: &str, address: Network, mistake: Mistake, now: Duration) -> Duration {
+        if mistake == Mistake::Guess {
+            self.guesses.on_failure(name, address, now);
+        }
+        self.all.on_failure(name, address, now)
+    }
+
+    /// Forgets the failures for a name whose password was right.
+    pub fn on_success(&mut self, name: &str, address: Network) {
+        let key = (name.into(), address);
+        self.guesses.of_names.remove(&key);
+        self.all.of_names.remove(&key);
+    }
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    of_names: HashMap<(Arc<str>, Network), Failures>,
+    of_addresses: HashMap<Network, Failures>,
+}
+
+impl Counts {
+    fn is_locked_out(&self, name: &str, address: Network, now: Duration) -> bool {
         let is_over =
             |failures: Option<&Failures>, max| failures.is_some_and(|it| it.count >= max && now < it.at + LOCKOUT);
         is_over(self.of_addresses.get(&address), ADDRESS_FAILURES_MAX)
             || is_over(self.of_names.get(&(name.into(), address)), NAME_FAILURES_MAX)
     }
 
-    /// Notes a failure. Returns how long its answer waits. A login during a lockout does not prolong the lockout:
-    /// otherwise one client with an old password would lock its address out forever.
-    pub fn on_failure(&mut self, name: &str, address: Network, now: Duration) -> Duration {
+    /// Returns the delay. A login during a lockout does not prolong the lockout: otherwise one client with a wrong
+    /// password would lock its address out forever.
+    fn on_failure(&mut self, name: &str, address: Network, now: Duration) -> Duration {
         if self.is_locked_out(name, address, now) {
             return DELAY_MAX;
         }
@@ -55,11 +93,6 @@ impl FailedLogins {
         let failures = entry(&mut self.of_names, (name.into(), address), MEMORY, now);
         *failures = Failures { count: failures.count.saturating_add(1), at: now };
         DELAY_FIRST.saturating_mul(2_u32.saturating_pow(failures.count - 1)).min(DELAY_MAX)
-    }
-
-    /// Forgets the failures for a name whose password was right.
-    pub fn on_success(&mut self, name: &str, address: Network) {
-        self.of_names.remove(&(name.into(), address));
     }
 }
 
@@ -89,21 +122,39 @@ mod tests {
     #[test]
     fn delays_double_and_end_in_a_lockout_for_one_name_at_one_address() {
         let (mut failed, now) = (FailedLogins::default(), Duration::ZERO);
-        let delays: Vec<u128> = (0..10).map(|_| failed.on_failure("ada", address(1), now).as_millis()).collect();
+        let delays: Vec<u128> =
+            (0..10).map(|_| failed.on_failure("ada", address(1), Mistake::Guess, now).as_millis()).collect();
         assert_eq!(delays, [100, 200, 400, 800, 1600, 3200, 5000, 5000, 5000, 5000]);
         assert!(failed.is_locked_out("ada", address(1), now));
         assert!(!failed.is_locked_out("ada", address(2), now) && !failed.is_locked_out("bob", address(1), now));
-        failed.on_failure("ada", address(1), LOCKOUT / 2);
+        failed.on_failure("ada", address(1), Mistake::Guess, LOCKOUT / 2);
         assert!(!failed.is_locked_out("ada", address(1), LOCKOUT));
-        assert_eq!(failed.on_failure("ada", address(1), MEMORY), DELAY_FIRST);
+        assert_eq!(failed.on_failure("ada", address(1), Mistake::Guess, MEMORY), DELAY_FIRST);
     }
 
     #[test]
     fn an_address_that_tries_many_names_is_locked_out_for_a_minute() {
         let mut failed = FailedLogins::default();
-        (0..20).for_each(|name| _ = failed.on_failure(&name.to_string(), address(1), Duration::ZERO));
+        (0..20).for_each(|name| _ = failed.on_failure(&name.to_string(), address(1), Mistake::Guess, Duration::ZERO));
         assert!(failed.is_locked_out("ada", address(1), LOCKOUT / 2));
         assert!(!failed.is_locked_out("ada", address(1), LOCKOUT));
+    }
+
+    #[test]
+    fn former_passwords_wait_like_guesses_and_lock_nobody_out() {
+        let mut guessing = FailedLogins::default();
+        let mut outdated = FailedLogins::default();
+        let now = Duration::ZERO;
+        for name in ["ada", "bob", "carl"].into_iter().flat_map(|name| [name; 12]) {
+            let delay = guessing.on_failure(name, address(1), Mistake::Guess, now);
+            assert_eq!(outdated.on_failure(name, address(1), Mistake::FormerPassword, now), delay);
+            assert!(!outdated.is_locked_out(name, address(1), now));
+        }
+        for _ in 0..NAME_FAILURES_MAX {
+            outdated.on_failure("ada", address(1), Mistake::Guess, now);
+            outdated.on_failure("ada", address(1), Mistake::FormerPassword, now);
+        }
+        assert!(outdated.is_locked_out("ada", address(1), now));
     }
 
     #[test]
@@ -113,9 +164,12 @@ mod tests {
             failed.on_failure(
                 "ada",
                 Network::of_client(number.to_be_bytes().into()),
+                Mistake::Guess,
                 Duration::from_micros(number.into()),
             );
         }
-        assert!(failed.of_names.len() < ENTRIES_MAX && failed.of_addresses.len() < ENTRIES_MAX);
+        for counts in [failed.guesses, failed.all] {
+            assert!(counts.of_names.len() < ENTRIES_MAX && counts.of_addresses.len() < ENTRIES_MAX);
+        }
     }
 }

@@ -84,7 +84,7 @@ impl ScramStart {
 /// A server that waits for the client's proof.
 #[derive(Debug)]
 pub struct ScramServer {
-    verifier: Verifier,
+    pub(super) verifier: Verifier,
     header: String,
     client_nonce: String,
     /// The client's nonce and the server's.
@@ -99,6 +99,11 @@ impl ScramServer {
     /// # Errors
     /// When the client has not proved the password.
     pub fn finish(self, message: &[u8]) -> Result<String, ScramError> {
+        let proof = self.read_proof(message)?;
+        proof.is_of(&self.verifier).then(|| proof.answer(&self.verifier)).ok_or(ScramError::WrongProof)
+    }
+
+    pub(super) fn read_proof(&self, message: &[u8]) -> Result<Proof, ScramError> {
         let (signed, proof) = text_of(message)?.rsplit_once(",p=").ok_or(ScramError::Malformed)?;
         let [header, nonce] = attributes(signed, ["c=", "r="]).ok_or(ScramError::Malformed)?;
         // librdkafka before 2.6.1 puts its own nonce in front once more. The proof still covers the server's nonce.
@@ -106,15 +111,28 @@ impl ScramServer {
         if !is_ours || header != STANDARD.encode(&self.header) {
             return Err(ScramError::OtherExchange);
         }
-        let Verifier { hash, stored_key, server_key, .. } = &self.verifier;
-        let proof =
-            STANDARD.decode(proof).ok().filter(|it| it.len() == stored_key.len()).ok_or(ScramError::Malformed)?;
-        let auth_message = format!("{},{signed}", self.auth_message);
-        let client_key = xor(&proof, &hash.hmac(stored_key, auth_message.as_bytes()));
-        if !is_same_secret(&hash.digest(&client_key), stored_key) {
-            return Err(ScramError::WrongProof);
-        }
-        Ok(format!("v={}", STANDARD.encode(hash.hmac(server_key, auth_message.as_bytes()))))
+        let length = self.verifier.stored_key.len();
+        let bytes = STANDARD.decode(proof).ok().filter(|it| it.len() == length).ok_or(ScramError::Malformed)?;
+        Ok(Proof { bytes, auth_message: format!("{},{signed}", self.auth_message) })
+    }
+}
+
+/// A client's proof, which is not checked yet.
+pub(super) struct Proof {
+    bytes: Vec<u8>,
+    auth_message: String,
+}
+
+impl Proof {
+    /// Whether the client knows the password of this verifier.
+    pub(super) fn is_of(&self, Verifier { hash, stored_key, .. }: &Verifier) -> bool {
+        let client_key = xor(&self.bytes, &hash.hmac(stored_key, self.auth_message.as_bytes()));
+        is_same_secret(&hash.digest(&client_key), stored_key)
+    }
+
+    /// The server's last message.
+    pub(super) fn answer(&self, Verifier { hash, server_key, .. }: &Verifier) -> String {
+        format!("v={}", STANDARD.encode(hash.hmac(server_key, self.auth_message.as_bytes())))
     }
 }
 

@@ -123,6 +123,16 @@ impl Verifier {
         is_valid.then(|| Self::with_client_key(hash, salted, salt, iterations).0)
     }
 
+    /// What a SCRAM client is told about it.
+    pub(super) fn salt(&self) -> Salt {
+        Salt { hash: self.hash, iterations: self.iterations, bytes: self.salt.clone() }
+    }
+
+    /// Whether a SCRAM client gets the same challenge for both.
+    pub(crate) fn has_salt_of(&self, other: &Self) -> bool {
+        self.salt() == other.salt()
+    }
+
     /// The work for one guess of the password.
     pub const fn iterations(&self) -> u32 {
         self.iterations
@@ -180,7 +190,7 @@ pub struct Verifiers(Vec<Verifier>);
 impl Verifiers {
     /// The verifiers for both hash functions. `salt` must be random. This takes milliseconds.
     pub fn new(password: &Password, salt: &[u8; SALT_BYTES], iterations: u32) -> Self {
-        Self(ScramHash::ALL.map(|hash| Verifier::derive(hash, password, &salt_for(hash, salt), iterations).0).into())
+        salted_verifiers(password, &[], salt, iterations)
     }
 
     /// The verifiers that `of` gives for the hash functions. `None` if it gives none.
@@ -199,7 +209,7 @@ impl Verifiers {
         &self.0[0]
     }
 
-    /// A number that changes with the password. It follows from the salt, so it tells nothing about the password.
+    /// A number that changes with the salt. So it tells nothing about the password.
     pub fn version(&self) -> u64 {
         let digest = ScramHash::Sha256.digest(&self.first().salt);
         digest.iter().take(6).fold(0, |number, byte| number << 8 | u64::from(*byte))
@@ -209,6 +219,26 @@ impl Verifiers {
     pub fn expose(&self) -> String {
         self.0.iter().map(Verifier::expose).collect::<Vec<_>>().join(" ")
     }
+}
+
+/// What a SCRAM client needs, beside its password, to compute a proof. It is no secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Salt {
+    /// The mechanism.
+    pub hash: ScramHash,
+    /// The work for one guess of the password.
+    pub iterations: u32,
+    /// The salt itself.
+    pub bytes: Vec<u8>,
+}
+
+/// Like [`Verifiers::new`], but a mechanism that has a salt in `kept` takes that one, with its iterations.
+pub fn salted_verifiers(password: &Password, kept: &[Salt], seed: &[u8; SALT_BYTES], iterations: u32) -> Verifiers {
+    let derive = |hash| match kept.iter().find(|salt| salt.hash == hash) {
+        Some(salt) => Verifier::derive(hash, password, &salt.bytes, salt.iterations).0,
+        None => Verifier::derive(hash, password, &salt_for(hash, seed), iterations).0,
+    };
+    Verifiers(ScramHash::ALL.map(derive).into())
 }
 
 /// Each mechanism has its own salt. Otherwise equal salts would tell a real user from a decoy.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use liftbridge_types::Timestamp;
 
 use super::change::{AccessChange, AccessRejection, RejectionKind, UserWrite};
-use super::{AccessState, Member, TokenKey, User};
+use super::{AccessState, Member, TokenKey};
 use crate::login::Verifiers;
 use crate::quotas::{Holder, Limit};
 use crate::rules::{ActionSet, Rule, Scope, Target};
@@ -28,7 +28,10 @@ impl AccessState {
     /// # Errors
     /// When a precondition does not hold. Then nothing has changed.
     pub fn apply(&mut self, index: u64, change: AccessChange) -> Result<(), AccessRejection> {
-        let version = if matches!(change, AccessChange::PutTokenKey { .. }) { self.version } else { index };
+        let version = match change {
+            AccessChange::PutTokenKey { .. } | AccessChange::EndOverlap { if_over_at: Some(_), .. } => self.version,
+            _ => index,
+        };
         match change {
             AccessChange::AddRules { rules, if_version } => self.add_rules(rules, if_version)?,
             AccessChange::RevokeRules { rules, if_version } => self.revoke_rules(&rules, if_version)?,
@@ -37,9 +40,14 @@ impl AccessState {
             AccessChange::RemoveRole(name) => {
                 Arc::make_mut(&mut self.roles).remove(&name).ok_or_else(|| not_found("role", &name))?;
             }
-            AccessChange::PutUser { name, verifiers, write } => self.put_user(index, name, verifiers, write)?,
+            AccessChange::PutUser { name, verifiers, write } => self.put_user(index, &name, verifiers, write)?,
+            AccessChange::RotatePassword { name, verifiers, ends_at } => {
+                self.rotate_password(index, name, verifiers, ends_at)?;
+            }
+            AccessChange::EndOverlap { name, if_over_at } => self.end_overlap(name, if_over_at)?,
             AccessChange::RemoveUser(name) => {
-                Arc::make_mut(&mut self.users).remove(&name).ok_or_else(|| not_found("user", &name))?;
+                let user = Arc::make_mut(&mut self.users).remove(&name).ok_or_else(|| not_found("user", &name))?;
+                self.retire_user(&name, &user);
             }
             AccessChange::PutQuota(holder, quota) => {
                 check_count("quotas", self.quotas.len() + usize::from(!self.quotas.contains_key(&holder)), QUOTAS_MAX)?;
@@ -56,7 +64,7 @@ impl AccessState {
                 self.check_version(Some(0))?;
                 self.mode = mode;
                 if let Some((name, verifiers)) = user {
-                    self.add_first_user(index, name, verifiers);
+                    self.add_first_user(index, &name, verifiers);
                 }
             }
         }
@@ -108,30 +116,30 @@ impl AccessState {
     fn put_user(
         &mut self,
         index: u64,
-        name: Arc<str>,
+        name: &Arc<str>,
         verifiers: Verifiers,
         write: UserWrite,
     ) -> Result<(), AccessRejection> {
-        match (write, self.users.get(&name)) {
+        match (write, self.users.get(name)) {
             (UserWrite::Create, Some(_)) => {
                 return Err(AccessRejection { kind: RejectionKind::Exists, text: format!("the user `{name}` exists") });
             }
-            (UserWrite::Replace | UserWrite::ReplaceVersion(_), None) => return Err(not_found("user", &name)),
+            (UserWrite::Replace | UserWrite::ReplaceVersion(_), None) => return Err(not_found("user", name)),
             (UserWrite::ReplaceVersion(version), Some(user)) if user.version != version => {
                 let text = "the password was changed in the meantime".to_owned();
                 return Err(AccessRejection { kind: RejectionKind::Outdated, text });
             }
             (_, known) => check_count("users", self.users.len() + usize::from(known.is_none()), USERS_MAX)?,
         }
-        Arc::make_mut(&mut self.users).insert(name, Arc::new(User { verifiers, version: index }));
+        self.set_password(index, name, verifiers);
         Ok(())
     }
 
-    fn add_first_user(&mut self, index: u64, name: Arc<str>, verifiers: Verifiers) {
+    fn add_first_user(&mut self, index: u64, name: &Arc<str>, verifiers: Verifiers) {
         let actions = ActionSet::named(["all"]).expect("it is a word");
-        let rule = Rule { target: Target::User(Arc::clone(&name)), scope: Scope::Cluster, denies: false, actions };
+        let rule = Rule { target: Target::User(Arc::clone(name)), scope: Scope::Cluster, denies: false, actions };
         Arc::make_mut(&mut self.rules).insert(rule);
-        Arc::make_mut(&mut self.users).insert(name, Arc::new(User { verifiers, version: index }));
+        self.set_password(index, name, verifiers);
     }
 
     fn remove_quota(&mut self, holder: &Holder, limits: &[Limit]) -> Result<(), AccessRejection> {
@@ -170,7 +178,7 @@ impl AccessState {
     }
 }
 
-fn not_found(kind: &str, name: impl std::fmt::Display) -> AccessRejection {
+pub(super) fn not_found(kind: &str, name: impl std::fmt::Display) -> AccessRejection {
     AccessRejection { kind: RejectionKind::NotFound, text: format!("there is no {kind} `{name}`") }
 }
 

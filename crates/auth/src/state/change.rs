@@ -49,6 +49,22 @@ pub enum AccessChange {
         /// What must be true of the user before.
         write: UserWrite,
     },
+    /// Set a user's password, and keep the old one valid for a while.
+    RotatePassword {
+        /// Its name.
+        name: Arc<str>,
+        /// They have the salts of the old password. During an overlap, the same ones move its end.
+        verifiers: Verifiers,
+        /// The end of the old password, by the cluster's clock.
+        ends_at: Timestamp,
+    },
+    /// End the old password of a rotation.
+    EndOverlap {
+        /// The user's name.
+        name: Arc<str>,
+        /// Only if the overlap is over at this time. An operator who ends it early names none.
+        if_over_at: Option<Timestamp>,
+    },
     /// Remove a user. Its rules stay, because a certificate may have the same name.
     RemoveUser(Arc<str>),
     /// Set limits of a holder. Its other limits stay.

@@ -1,18 +1,20 @@
 //! `users`: the users that the cluster stores. Passwords never reach a server: this program sends verifiers.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::Subcommand;
-use liftbridge_auth::{ITERATIONS, ITERATIONS_DEFAULT, check_name};
-use liftbridge_client::{InvalidRule, InvalidVerifier, UserInfo, UserWrite, Verifiers, new_verifiers};
+use liftbridge_auth::{ITERATIONS, ITERATIONS_DEFAULT, OVERLAPS, check_name};
+use liftbridge_client::{Access, InvalidRule, InvalidVerifier, UserInfo, UserWrite, Verifiers, new_verifiers};
 use serde::Serialize;
 
 use super::changed;
 use crate::arguments::ConnectionArguments;
 use crate::confirmation::optional_yes;
-use crate::failure::Failure;
+use crate::failure::{Failure, warn};
 use crate::output::{Output, printable, table};
 use crate::secrets::{self, NewPasswordArguments};
+use crate::values;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum UsersCommand {
@@ -27,12 +29,23 @@ pub(crate) enum UsersCommand {
         #[arg(long, value_name = "FILE", conflicts_with_all = ["name", "new_password_file"])]
         verifiers: Option<PathBuf>,
     },
-    /// Set a password. Tokens and clients with the old one stop working.
+    /// Set a password. Tokens and clients with the old one stop working, at once or after --overlap.
     Passwd {
         /// Name of the user. Without it, --user changes its own password, which needs no right.
         name: Option<String>,
         #[command(flatten)]
         password: NewPasswordArguments,
+        /// Keep the old password and its connections for this long, such as `10m`. At most 7 days.
+        #[arg(long, value_name = "DURATION", value_parser = overlap, requires = "name")]
+        overlap: Option<Duration>,
+        /// Take a new salt and the servers' iterations. Retries of an old SCRAM password then count as guesses.
+        #[arg(long, requires = "name", conflicts_with = "overlap")]
+        new_salt: bool,
+    },
+    /// End the old password of `users passwd --overlap` now.
+    EndOverlap {
+        /// Name of the user.
+        name: String,
     },
     /// Remove a user. Its rules and roles stay, because a certificate may have the same name.
     #[command(arg = optional_yes())]
@@ -40,7 +53,7 @@ pub(crate) enum UsersCommand {
         /// Name of the user.
         name: String,
     },
-    /// Show the users.
+    /// Show the users, and until when their old passwords are valid.
     List,
     /// Print a line for a server's file of users. This needs no server.
     Hash {
@@ -62,16 +75,31 @@ pub(crate) enum UsersCommand {
     },
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct UserView {
     user: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     verifiers: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    overlap_ends_at: Option<String>,
 }
 
 impl UserView {
     fn all(users: Vec<UserInfo>) -> Vec<Self> {
-        users.into_iter().map(|it| Self { user: it.name, verifiers: it.verifiers.map(|it| it.expose()) }).collect()
+        let view = |user: UserInfo| Self {
+            user: user.name,
+            verifiers: user.verifiers.map(|it| it.expose()),
+            overlap_ends_at: user.overlap_ends_at.map(values::time_text),
+        };
+        users.into_iter().map(view).collect()
+    }
+
+    fn table(users: &[Self]) -> String {
+        if users.iter().all(|view| view.overlap_ends_at.is_none()) {
+            return table(&["USER"], users.iter().map(|view| vec![view.user.clone()]));
+        }
+        let row = |view: &Self| vec![view.user.clone(), view.overlap_ends_at.clone().unwrap_or_default()];
+        table(&["USER", "OLD PASSWORD UNTIL"], users.iter().map(row))
     }
 
     /// The name is not escaped, because programs read the line. Names have no control characters.
@@ -87,6 +115,11 @@ fn user_name(text: &str) -> Result<String, String> {
     }
 }
 
+fn overlap(text: &str) -> Result<Duration, String> {
+    let overlap = values::duration(text).map_err(|error| error.to_string())?;
+    OVERLAPS.contains(&overlap).then_some(overlap).ok_or_else(|| "an overlap lasts from 1 second to 7 days".to_owned())
+}
+
 pub(crate) async fn run(
     command: &UsersCommand,
     connection: &ConnectionArguments,
@@ -94,20 +127,36 @@ pub(crate) async fn run(
 ) -> Result<(), Failure> {
     match command {
         UsersCommand::Add { name: Some(name), password, .. } => {
-            put(name, password, UserWrite::Create, connection, output).await
+            let access = connection.connect().await?.access();
+            let changed =
+                access.put_user(name, &next_verifiers(&access, name, password).await?, UserWrite::Create).await?;
+            changed::report(&changed, &[format!("added: user `{name}`")], output)
         }
         UsersCommand::Add { verifiers, .. } => {
             add_exported(verifiers.as_deref().expect("clap requires a name or a file"), connection, output).await
         }
-        UsersCommand::Passwd { name: Some(name), password } => {
-            put(name, password, UserWrite::Replace, connection, output).await
+        UsersCommand::Passwd { name: Some(name), password, overlap, new_salt } => {
+            let access = connection.connect().await?.access();
+            let verifiers = match new_salt {
+                true => new_verifiers(&password.read(name)?, access.who_am_i().await?.scram_iterations),
+                false => next_verifiers(&access, name, password).await?,
+            };
+            let (changed, rest) = match overlap {
+                Some(overlap) => (access.rotate_password(name, &verifiers, *overlap).await?, ", with an overlap"),
+                None => (access.put_user(name, &verifiers, UserWrite::Replace).await?, ""),
+            };
+            changed::report(&changed, &[format!("changed: password of `{name}`{rest}")], output)
         }
-        UsersCommand::Passwd { name: None, password } => {
+        UsersCommand::EndOverlap { name } => {
+            let changed = connection.connect().await?.access().end_overlap(name).await?;
+            changed::report(&changed, &[format!("ended: old password of `{name}`")], output)
+        }
+        UsersCommand::Passwd { name: None, password, .. } => {
             let (user, old) = connection.credentials.user_and_password()?;
             let access = connection.anonymous_builder()?.connect_for_login().await?.access();
             access.change_password(&user, &old, &password.read(&user)?).await?;
             let text = printable(&format!("changed: password of `{user}`"));
-            output.result(&UserView { user, verifiers: None }, || text)
+            output.result(&UserView { user, ..UserView::default() }, || text)
         }
         UsersCommand::Remove { name } => {
             let changed = connection.connect().await?.access().remove_user(name).await?;
@@ -115,11 +164,11 @@ pub(crate) async fn run(
         }
         UsersCommand::List => {
             let users = UserView::all(connection.connect().await?.access().users().await?);
-            output.result(&users, || table(&["USER"], users.iter().map(|view| vec![view.user.clone()])))
+            output.result(&users, || UserView::table(&users))
         }
         UsersCommand::Hash { name, password, iterations } => {
             let verifiers = Some(new_verifiers(&password.read(name)?, *iterations).expose());
-            let view = UserView { user: name.clone(), verifiers };
+            let view = UserView { user: name.clone(), verifiers, ..UserView::default() };
             output.result(&view, || view.line())
         }
         UsersCommand::Export { .. } => {
@@ -129,18 +178,18 @@ pub(crate) async fn run(
     }
 }
 
-async fn put(
-    name: &str,
-    password: &NewPasswordArguments,
-    write: UserWrite,
-    connection: &ConnectionArguments,
-    output: &mut Output,
-) -> Result<(), Failure> {
-    let access = connection.connect().await?.access();
-    let iterations = access.who_am_i().await?.scram_iterations;
-    let changed = access.put_user(name, &new_verifiers(&password.read(name)?, iterations), write).await?;
-    let what = if write == UserWrite::Create { "added: user" } else { "changed: password of" };
-    changed::report(&changed, &[format!("{what} `{name}`")], output)
+/// Reads the password, and gives it the salts that the name has had.
+async fn next_verifiers(access: &Access, name: &str, password: &NewPasswordArguments) -> Result<Verifiers, Failure> {
+    let wanted = access.who_am_i().await?.scram_iterations;
+    let verifiers = access.verifiers_for(name, &password.read(name)?).await?;
+    let kept = verifiers.first().iterations();
+    if kept < wanted {
+        warn(&format!(
+            "the password keeps its {kept} iterations, and the servers ask for {wanted}: once no program has an old \
+             password, set it again with `users passwd --new-salt`"
+        ));
+    }
+    Ok(verifiers)
 }
 
 /// Adds one user after the other, and ends at the first one that is refused.
@@ -178,7 +227,8 @@ mod tests {
     #[test]
     fn exported_users_are_read_again_and_a_wrong_line_is_not_repeated() {
         let verifiers = new_verifiers(&Password::new("pencil").unwrap(), 4096);
-        let line = UserView { user: "a:b".to_owned(), verifiers: Some(verifiers.expose()) }.line();
+        let line =
+            UserView { user: "a:b".to_owned(), verifiers: Some(verifiers.expose()), ..UserView::default() }.line();
         assert_eq!(exported(&format!("# users\r\n\r\n{line}")).unwrap(), [("a:b".to_owned(), verifiers)]);
         let error = exported(&format!("{line}bob:hunter2")).unwrap_err();
         assert!(error.starts_with("line 2:") && !error.contains("hunter2"), "{error}");

@@ -2,7 +2,9 @@
 
 use std::fmt;
 
-use liftbridge_auth::{AccessMode, ITERATIONS_DEFAULT, Password, ScramClient, ScramError, ScramHash, Verifiers};
+use liftbridge_auth::{
+    AccessMode, ITERATIONS_DEFAULT, Password, Salt, ScramClient, ScramError, ScramHash, Verifiers, salted_verifiers,
+};
 use liftbridge_proto::v1::{self as wire, SaslMessage};
 use liftbridge_types::Timestamp;
 use tokio::sync::mpsc;
@@ -10,7 +12,7 @@ use tokio::task::spawn_blocking;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Access, AppliedLimit, read};
+use super::{Access, AppliedLimit, method, read, read_all};
 use crate::cluster::{AuthClient, LoginClient};
 use crate::error::CallError;
 
@@ -66,7 +68,8 @@ pub struct Caller {
     pub scram_iterations: u32,
 }
 
-/// What a cluster stores in place of this password, with a new salt. This blocks for milliseconds.
+/// What a cluster stores in place of this password, with a new salt. This blocks for milliseconds. To replace a
+/// password, take [`Access::verifiers_for`].
 ///
 /// Take `iterations` from [`Caller::scram_iterations`]. With another count, a login shows that the user exists.
 pub fn new_verifiers(password: &Password, iterations: u32) -> Verifiers {
@@ -87,6 +90,23 @@ impl Access {
             Ok(Caller { name, source, groups, roles, superuser, mode, quotas, scram_iterations })
         };
         self.ask(wire::WhoAmIRequest {}, call, caller).await
+    }
+
+    /// What the cluster should store as a user's next password. It keeps the user's salts and iterations. So the
+    /// servers recognize programs that retry the old password, and do not lock their address out.
+    ///
+    /// # Errors
+    /// When the client lacks `ManageUsers`.
+    pub async fn verifiers_for(&self, user: &str, password: &Password) -> Result<Verifiers, CallError> {
+        let iterations = self.who_am_i().await?.scram_iterations;
+        let request = wire::ListSaltsRequest { name: user.to_owned() };
+        let salts = match self.ask(request, method!(list_salts), |it: wire::ListSaltsResponse| read_all(it.salts)).await
+        {
+            // An older server keeps no former passwords.
+            Err(error) if error.code == tonic::Code::Unimplemented => Vec::new(),
+            salts => salts?,
+        };
+        derive_verifiers(password, salts, iterations).await.map_err(|status| CallError::from_status("", &status))
     }
 
     /// Proves a password by SCRAM, and returns a token. The client keeps its own credentials. A client without any
@@ -134,12 +154,12 @@ impl Access {
             caller => caller?.scram_iterations,
         };
         let call = |LoginClient(mut auth), request: Request<()>| async move {
-            let new = new.clone();
-            let verifiers = derive(move || new_verifiers(&new, iterations)).await?;
             let (exchange, requests) = Exchange::begin(user);
             let mut answers = auth.change_password(request.map(|()| requests)).await?.into_inner();
             // Only a server that has proved itself gets the new verifiers.
-            let (_, requests) = exchange.prove(old, &mut answers).await?;
+            let (last, requests) = exchange.prove(old, &mut answers).await?;
+            let salts = read_all(last.salts).map_err(|malformed| Status::internal(malformed.0))?;
+            let verifiers = derive_verifiers(new, salts, iterations).await?;
             send(&requests, "", verifiers.expose());
             drop(requests);
             while answers.message().await?.is_some() {}
@@ -204,6 +224,11 @@ async fn next(answers: &mut Streaming<SaslMessage>) -> Result<SaslMessage, Statu
 /// Runs a key derivation where it delays no other task.
 async fn derive<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
     spawn_blocking(work).await.map_err(|_| Status::cancelled("the runtime is stopping"))
+}
+
+async fn derive_verifiers(password: &Password, salts: Vec<Salt>, iterations: u32) -> Result<Verifiers, Status> {
+    let password = password.clone();
+    derive(move || salted_verifiers(&password, &salts, &rand::random(), iterations)).await
 }
 
 fn distrusted(error: ScramError) -> Status {

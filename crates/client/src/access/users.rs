@@ -1,8 +1,11 @@
 //! The users that the cluster stores, and the roles.
 
+use std::time::Duration;
+
 use liftbridge_access_wire::Wire;
-use liftbridge_auth::{Member, UserWrite, Verifiers};
+use liftbridge_auth::{Member, Rotation, UserWrite, Verifiers};
 use liftbridge_proto::v1::{self as wire, put_user_request::OnlyIf};
+use liftbridge_types::Timestamp;
 
 use super::{Access, AccessChanged, Malformed, method, read_all};
 use crate::error::CallError;
@@ -27,6 +30,8 @@ pub struct UserInfo {
     pub version: u64,
     /// Only from [`Access::export_users`].
     pub verifiers: Option<Verifiers>,
+    /// When its old password ends, after [`Access::rotate_password`].
+    pub overlap_ends_at: Option<Timestamp>,
 }
 
 impl Access {
@@ -57,7 +62,7 @@ impl Access {
         self.ask(wire::ListRolesRequest {}, method!(list_roles), roles).await
     }
 
-    /// Creates a user or sets its password. [`new_verifiers`](crate::new_verifiers) makes the verifiers.
+    /// Creates a user or sets its password. [`Self::verifiers_for`] makes the verifiers.
     ///
     /// # Errors
     /// When the condition `write` does not hold.
@@ -75,6 +80,29 @@ impl Access {
         };
         let request = wire::PutUserRequest { name: name.to_owned(), verifiers: verifiers.expose(), only_if };
         self.change(request, method!(put_user)).await
+    }
+
+    /// Sets a user's password, and keeps the old one valid for `overlap`, which is 1 second to 7 days. The verifiers
+    /// must come from [`Self::verifiers_for`]. During an overlap, the same password moves its end.
+    ///
+    /// # Errors
+    /// `NotFound` when there is no such user. `AlreadyExists` when it has two other passwords.
+    pub async fn rotate_password(
+        &self,
+        name: &str,
+        verifiers: &Verifiers,
+        overlap: Duration,
+    ) -> Result<AccessChanged, CallError> {
+        let rotation = Rotation { name: name.into(), verifiers: verifiers.clone(), overlap };
+        self.change(rotation.to_wire(), method!(rotate_password)).await
+    }
+
+    /// Ends the old password of a rotation now.
+    ///
+    /// # Errors
+    /// `NotFound` when the user has no old password.
+    pub async fn end_overlap(&self, name: &str) -> Result<AccessChanged, CallError> {
+        self.change(wire::EndOverlapRequest { name: name.to_owned() }, method!(end_overlap)).await
     }
 
     /// Removes a user. Its rules stay, because a certificate may have the same name.
@@ -102,10 +130,11 @@ impl Access {
     }
 
     async fn list_users(&self, with_verifiers: bool) -> Result<Vec<UserInfo>, CallError> {
-        let user = |wire::User { name, version, verifiers }| {
+        let user = |wire::User { name, version, verifiers, overlap }| {
             let verifiers =
                 with_verifiers.then(|| verifiers.parse::<Verifiers>().map_err(Malformed::of)).transpose()?;
-            Ok(UserInfo { name, version, verifiers })
+            let overlap_ends_at = overlap.map(|overlap| Timestamp::from_nanos(overlap.ends_at));
+            Ok(UserInfo { name, version, verifiers, overlap_ends_at })
         };
         let users = |answer: wire::ListUsersResponse| answer.users.into_iter().map(user).collect();
         self.ask(wire::ListUsersRequest { with_verifiers }, method!(list_users), users).await

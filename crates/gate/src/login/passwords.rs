@@ -7,7 +7,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use liftbridge_auth::{
-    Found, Identity, Network, Password, ScramHash, Source, StoreError, UserStore, Verifier, Verifiers,
+    Found, Identity, KnownPasswords, Mistake, Network, Password, ScramHash, Source, Standing, StoreError, UserStore,
+    Verifier,
 };
 use parking_lot::Mutex;
 
@@ -26,6 +27,7 @@ const REPEATED_DELAY: Duration = Duration::from_secs(1);
 
 const REPEATED: &str = "the same wrong password again";
 pub(super) const WRONG_PASSWORD: &str = "wrong password";
+pub(super) const FORMER_PASSWORD: &str = "a former password";
 pub(super) const UNKNOWN_USER: &str = "unknown user";
 const LOCKED_OUT: &str = "locked out after too many failures";
 
@@ -46,6 +48,7 @@ impl From<Refusal> for Failure {
 /// What the first store that knows a name says about it.
 pub(super) struct Record {
     pub(super) found: Found,
+    pub(super) passwords: KnownPasswords,
     /// The login if the password is right.
     pub(super) login: Login,
 }
@@ -136,29 +139,20 @@ impl GateSession {
         if let Some(login) = remembered()? {
             return Ok(login);
         }
-        let Record { found, mut login } = self.look_up(name, Some(password)).await?;
-        // Kafka's tools can give each mechanism its own password. Decoys make all wrong ones take the same time.
-        let each = |own: Option<&Verifiers>| {
-            Some(
-                ScramHash::ALL
-                    .map(|hash| own.and_then(|it| it.get(hash).cloned()).unwrap_or_else(|| gate.decoy(name, hash))),
-            )
-        };
-        let (verifiers, reason) = match found {
-            Found::Accepted { groups, .. } => {
-                login.identity.groups = groups.into();
-                (None, WRONG_PASSWORD)
-            }
-            Found::Verifiers(verifiers) => (each(Some(&verifiers)), WRONG_PASSWORD),
-            Found::Refused => (each(None), WRONG_PASSWORD),
-            Found::Unknown => (each(None), UNKNOWN_USER),
-        };
-        if let Some(verifiers) = verifiers {
+        let Record { found, passwords, mut login } = self.look_up(name, Some(password)).await?;
+        if let Found::Accepted { groups, .. } = found {
+            login.identity.groups = groups.into();
+        } else {
+            let decoys = ScramHash::ALL.map(|hash| gate.decoy(name, hash));
             let (place, password) = (queue_for(&gate.logins.derivations).await?, password.clone());
             // The place goes with the work, because that goes on if the client leaves.
-            let derive = move || (verifiers.iter().any(|it| it.accepts(&password)), place).0;
-            let derived = tokio::task::spawn_blocking(derive).await;
-            derived.unwrap_or(false).then_some(()).ok_or(Failure::Wrong(reason))?;
+            let derive = move || (passwords.check_password(&password, &decoys), place).0;
+            login.user_version = match tokio::task::spawn_blocking(derive).await.unwrap_or(None) {
+                Some(Standing::Valid { version }) => version,
+                Some(Standing::Former) => return Err(Failure::Wrong(FORMER_PASSWORD)),
+                None if found == Found::Unknown => return Err(Failure::Wrong(UNKNOWN_USER)),
+                None => return Err(Failure::Wrong(WRONG_PASSWORD)),
+            };
         }
         gate.logins.failures.lock().on_success(name, self.network());
         gate.logins.mistakes.lock().remove(&known_as);
@@ -169,14 +163,18 @@ impl GateSession {
     /// Asks the stores in their order. One that is away ends the login: otherwise the next store would get its names.
     pub(super) async fn look_up(&self, name: &str, password: Option<&Password>) -> Result<Record, Refusal> {
         let gate = self.gate();
+        // The former passwords of a removed user count only if no store knows its name.
+        let mut passwords = KnownPasswords::default();
         for source in gate.config.store_order.iter().copied().filter(|_| Identity::check_user_name(name).is_ok()) {
             let mut login = Login::of(Identity::new(source, name));
             let Some(store) = gate.store(source) else {
-                let Some(user) = gate.view().state.users.get(name).filter(|_| source == Source::Agreed).cloned() else {
+                if source != Source::Agreed {
                     continue;
-                };
-                login.user_version = user.version;
-                return Ok(Record { found: Found::Verifiers(user.verifiers.clone()), login });
+                }
+                let view = gate.view();
+                passwords = view.state.passwords_of(name, gate.cluster_time());
+                let Some(user) = view.state.users.get(name) else { continue };
+                return Ok(Record { found: Found::Verifiers(user.verifiers.clone()), passwords, login });
             };
             let asked_at = gate.uptime();
             let found =
@@ -189,9 +187,13 @@ impl GateSession {
             }
             gate.follow_user(&mut login, &found, asked_at);
             login.fresh_until = Some(asked_at + gate.config.revocation_time);
-            return Ok(Record { found, login });
+            let passwords = match &found {
+                Found::Verifiers(verifiers) => KnownPasswords::only(verifiers.clone(), login.user_version),
+                _ => KnownPasswords::default(),
+            };
+            return Ok(Record { found, passwords, login });
         }
-        Ok(Record { found: Found::Unknown, login: Login::of(Identity::anonymous()) })
+        Ok(Record { found: Found::Unknown, passwords, login: Login::of(Identity::anonymous()) })
     }
 
     pub(super) fn store_is_away(&self, source: Source, name: Option<&str>, error: &StoreError) -> Refusal {
@@ -212,8 +214,13 @@ impl GateSession {
 
     /// Counts and records a failure at once, and answers after its delay.
     pub(super) async fn fail_slowly(&self, name: &str, reason: &'static str) -> Refusal {
-        let delay =
-            self.gate().logins.failures.lock().on_failure(shortened(name), self.network(), self.gate().uptime());
+        let mistake = if reason == FORMER_PASSWORD { Mistake::FormerPassword } else { Mistake::Guess };
+        let delay = self.gate().logins.failures.lock().on_failure(
+            shortened(name),
+            self.network(),
+            mistake,
+            self.gate().uptime(),
+        );
         let result = if reason == LOCKED_OUT { "locked_out" } else { "failed" };
         let refusal = self.fail(Some(name), result, reason, Refusal::WrongPassword);
         tokio::time::sleep(delay).await;

@@ -2,11 +2,11 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use liftbridge_auth::{Found, ScramError, ScramHash, ScramServer, ScramStart};
+use liftbridge_auth::{Found, KnownPasswords, ScramError, ScramHash, ScramServer, ScramStart, Standing};
 use liftbridge_boxed::boxed;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::passwords::{Failure, Record, UNKNOWN_USER, WRONG_PASSWORD};
+use super::passwords::{FORMER_PASSWORD, Failure, Record, UNKNOWN_USER, WRONG_PASSWORD};
 use crate::credentials::Credentials;
 use crate::gate_session::GateSession;
 use crate::logins::Login;
@@ -27,6 +27,7 @@ pub struct ScramRound {
     gate_session: GateSession,
     name: String,
     server: ScramServer,
+    passwords: KnownPasswords,
     login: Login,
     /// What the audit log says if the proof is wrong.
     reason: &'static str,
@@ -48,17 +49,15 @@ impl GateSession {
         self.check_way(None)?;
         let start = ScramStart::read(message).map_err(|error| self.break_off(None, error))?;
         let (name, place) = (start.user().to_owned(), self.gate().logins.exchanges.take(self.network()).await?);
-        let Record { found, login } = self.look_up(&name, None).await?;
-        let (verifier, reason) = match found {
-            Found::Verifiers(verifiers) if verifiers.get(hash).is_some() => {
-                (verifiers.get(hash).cloned(), WRONG_PASSWORD)
-            }
-            Found::Unknown => (None, UNKNOWN_USER),
-            _ => (None, "the user's store has no verifier for this mechanism"),
+        let Record { found, passwords, login } = self.look_up(&name, None).await?;
+        let reason = match found {
+            Found::Verifiers(verifiers) if verifiers.get(hash).is_some() => WRONG_PASSWORD,
+            Found::Unknown => UNKNOWN_USER,
+            _ => "the user's store has no verifier for this mechanism",
         };
-        let verifier = verifier.unwrap_or_else(|| self.gate().decoy(&name, hash));
+        let verifier = passwords.newest(hash).cloned().unwrap_or_else(|| self.gate().decoy(&name, hash));
         let (server, challenge) = start.challenge(verifier, &STANDARD.encode(rand::random::<[u8; 18]>()));
-        let round = ScramRound { gate_session: self.clone(), name, server, login, reason, _place: place };
+        let round = ScramRound { gate_session: self.clone(), name, server, passwords, login, reason, _place: place };
         Ok(SaslStep::Challenge(Box::new(round), challenge.into_bytes()))
     }
 
@@ -84,14 +83,16 @@ impl ScramRound {
     /// When the login has failed.
     #[boxed]
     pub async fn finish(self, message: &[u8]) -> Result<(Login, Vec<u8>), Refusal> {
-        let Self { gate_session, name, server, login, reason, _place } = self;
+        let Self { gate_session, name, server, passwords, login, reason, _place } = self;
         drop(_place);
-        let reason = match (gate_session.check_lockout(&name), server.finish(message)) {
+        let reason = match (gate_session.check_lockout(&name), passwords.check_proof(&server, message)) {
             (Err(Failure::Wrong(reason)), _) => reason,
             (Err(Failure::Undecided(refusal)), _) => return Err(refusal),
             (Ok(()), Err(ScramError::WrongProof)) => reason,
             (Ok(()), Err(error)) => return Err(gate_session.break_off(Some(&name), error)),
-            (Ok(()), Ok(signature)) => {
+            (Ok(()), Ok((Standing::Former, _))) => FORMER_PASSWORD,
+            (Ok(()), Ok((Standing::Valid { version }, signature))) => {
+                let login = Login { user_version: version, ..login };
                 gate_session.gate().logins.failures.lock().on_success(&name, gate_session.network());
                 return Ok((gate_session.succeed(login), signature.into_bytes()));
             }

@@ -213,3 +213,21 @@ proptest! {
         prop_assert_eq!(replayed, after(commands).0);
     }
 }
+
+#[test]
+fn former_passwords_and_overlaps_wait_for_their_feature_level() {
+    use liftbridge_auth::{Password, UserWrite, Verifiers};
+
+    let verifiers = Verifiers::new(&Password::new("secret").unwrap(), &[1; 16], 4096);
+    let put = AccessChange::PutUser { name: "ada".into(), verifiers: verifiers.clone(), write: UserWrite::Any };
+    let ends_at = liftbridge_types::Timestamp::EPOCH;
+    let changes = [put.clone(), put, AccessChange::RotatePassword { name: "ada".into(), verifiers, ends_at }];
+    for (level, count) in [(crate::NETWORK_LEVEL - 1, 0), (crate::NETWORK_LEVEL, 1)] {
+        let mut state = ClusterState::founded_at("test".to_owned(), level);
+        for (index, change) in (2..).zip(changes.clone()) {
+            let _ = state.apply(LogIndex::new(index), Command::ChangeAccess(Box::new(change)));
+        }
+        assert_eq!(state.access().former_passwords.len(), count);
+        assert_eq!(state.access().users["ada"].overlap.iter().count(), count);
+    }
+}

@@ -3,8 +3,8 @@
 mod questions;
 
 use liftbridge_access_wire::Wire as _;
-use liftbridge_auth::AccessChange;
-use liftbridge_gate::Changed;
+use liftbridge_auth::{AccessChange, Rotation};
+use liftbridge_gate::{AccessError, Changed};
 use liftbridge_proto::v1::access_command::Change;
 use liftbridge_proto::v1::access_server::Access;
 use liftbridge_proto::v1::{self, PolicyChanged};
@@ -54,6 +54,19 @@ impl Access for ApiService {
         change!(self, request, RemoveUser as "RemoveUser")
     }
 
+    async fn list_salts(&self, request: Request<v1::ListSaltsRequest>) -> Answer<v1::ListSaltsResponse> {
+        unary!(self.on_list_salts(request) as "ListSalts")
+    }
+
+    async fn rotate_password(&self, request: Request<v1::RotatePasswordRequest>) -> Answer<PolicyChanged> {
+        unary!(self.on_rotate_password(request) as "RotatePassword")
+    }
+
+    async fn end_overlap(&self, request: Request<v1::EndOverlapRequest>) -> Answer<PolicyChanged> {
+        let request = request.map(|v1::EndOverlapRequest { name }| v1::EndOverlapCommand { name, if_over_at: None });
+        change!(self, request, EndOverlap as "EndOverlap")
+    }
+
     async fn put_quota(&self, request: Request<v1::Quota>) -> Answer<PolicyChanged> {
         change!(self, request, PutQuota as "PutQuota")
     }
@@ -99,7 +112,17 @@ impl ApiService {
     async fn on_change_access(&self, call: Call<Change>) -> Result<PolicyChanged, Status> {
         let (caller, wire) = call.into_parts();
         let change = AccessChange::from_wire(wire).map_err(|error| status::invalid(&error))?;
-        let Changed { version, behind } = caller.change_access(&self.broker, change).await.map_err(status::access)?;
-        Ok(PolicyChanged { version, behind: behind.iter().map(ToString::to_string).collect() })
+        answer(caller.change_access(&self.broker, change).await)
     }
+
+    async fn on_rotate_password(&self, call: Call<v1::RotatePasswordRequest>) -> Result<PolicyChanged, Status> {
+        let (caller, wire) = call.into_parts();
+        let rotation = Rotation::from_wire(wire).map_err(|error| status::invalid(&error))?;
+        answer(caller.rotate_password(&self.broker, rotation).await)
+    }
+}
+
+fn answer(outcome: Result<Changed, AccessError>) -> Result<PolicyChanged, Status> {
+    let Changed { version, behind } = outcome.map_err(status::access)?;
+    Ok(PolicyChanged { version, behind: behind.iter().map(ToString::to_string).collect() })
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt as _, StreamExt as _};
-use liftbridge_auth::InvalidVerifier;
+use liftbridge_access_wire::Wire as _;
+use liftbridge_auth::{InvalidVerifier, Salt};
 use liftbridge_gate::{GateSession, Login, SaslStep, Token};
 use liftbridge_proto::v1::auth_server::Auth;
 use liftbridge_proto::v1::{self, SaslMessage};
@@ -44,10 +45,11 @@ impl Auth for ApiService {
         let broker = self.broker.clone();
         converse("ChangePassword", request, move |mut exchange: Exchange| async move {
             let (login, data) = exchange.log_in().await?;
-            exchange.send(SaslMessage { data, ..SaslMessage::default() });
+            let caller = exchange.gate_session.caller_for(login, None);
+            let salts = caller.own_salts().iter().map(Salt::to_wire).collect();
+            exchange.send(SaslMessage { data, salts, ..SaslMessage::default() });
             let verifiers = String::from_utf8_lossy(&exchange.receive().await?.data).parse();
             let verifiers = verifiers.map_err(|error: InvalidVerifier| status::invalid(&error))?;
-            let caller = exchange.gate_session.caller_for(login, None);
             caller.change_password(&broker, verifiers).await.map(drop).map_err(status::access)
         })
     }

@@ -142,6 +142,7 @@ fn access_cases() -> Vec<Case> {
     let (rule, named) = (policies(&["allow eve read cluster"]), message!(v1::RemoveNamedRequest { name: "eve" }));
     let quota = (Holder::User("eve".into()), Quota::from_iter([(Limit::Fetch, 1)])).to_wire();
     let other = v1::AccessClient { name: Some("bob".into()), groups: Vec::new() };
+    let rotation = v1::RotatePasswordRequest { name: "eve".into(), verifiers: verifiers("b"), overlap_ms: 1000 };
     vec![
         ("AddPolicy", rule.encode_to_vec(), manage),
         ("RevokePolicy", rule.encode_to_vec(), manage),
@@ -149,6 +150,9 @@ fn access_cases() -> Vec<Case> {
         ("PutRole", message!(v1::PutRoleRequest { name: "eve" }), manage),
         ("RemoveRole", named.clone(), manage),
         ("PutUser", message!(v1::PutUserRequest { name: "eve", verifiers: verifiers("a") }), users),
+        ("ListSalts", message!(v1::ListSaltsRequest { name: "eve" }), users),
+        ("RotatePassword", rotation.encode_to_vec(), users),
+        ("EndOverlap", message!(v1::EndOverlapRequest { name: "eve" }), users),
         ("RemoveUser", named, users),
         ("PutQuota", quota.encode_to_vec(), quotas),
         ("RemoveQuota", message!(v1::RemoveQuotaRequest { holder: quota.holder }), quotas),

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use liftbridge_access_wire::Wire as _;
-use liftbridge_auth::{Action, Explanation, Identity, Resource, Rule, Source, Target};
+use liftbridge_auth::{Action, Explanation, Identity, Resource, Rule, Salt, Source, Target};
 use liftbridge_gate::{Denial, Explained, Need};
 use liftbridge_proto::v1;
 use liftbridge_types::Timestamp;
@@ -110,8 +110,18 @@ impl ApiService {
             name: name.to_string(),
             version: user.version,
             verifiers: if with_verifiers { user.verifiers.expose() } else { String::new() },
+            overlap: user.overlap.as_ref().map(|old| v1::Overlap { verifiers: String::new(), ..old.to_wire() }),
         });
         Ok(v1::ListUsersResponse { users: users.collect() })
+    }
+
+    pub(super) async fn on_list_salts(
+        &self,
+        call: Call<v1::ListSaltsRequest>,
+    ) -> Result<v1::ListSaltsResponse, Status> {
+        let (caller, v1::ListSaltsRequest { name }) = call.into_parts();
+        let salts = caller.salts_of(&name).map_err(status::refused)?;
+        Ok(v1::ListSaltsResponse { salts: salts.iter().map(Salt::to_wire).collect() })
     }
 
     pub(super) async fn on_list_quotas(

@@ -121,6 +121,7 @@ impl Attachment {
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&outbox).run());
         tasks.spawn(message_connection.run());
+        tasks.spawn(reached.subject_subscribers().follow_cluster());
         tasks.spawn(outside::answer_questions(reached.clone(), network.clone(), questions));
         tasks.spawn(outside::take_answers(network, answers));
         if let Some(tunnels) = tunnels {

@@ -12,6 +12,7 @@ mod client_options;
 mod config;
 mod connect_urls;
 mod connection;
+mod dismissals;
 mod dispatcher;
 mod info;
 mod listener;
@@ -41,6 +42,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use liftbridge_boxed::boxed;
+use liftbridge_broker::Broker;
 use liftbridge_gate::{Gate, Protocol};
 use thiserror::Error;
 use tokio::net::TcpListener;
@@ -57,6 +59,7 @@ use crate::LogThrottle;
 use crate::Network;
 use connect_urls::ConnectUrls;
 use connection::ConnectionRules;
+use dismissals::Dismissals;
 use dispatcher::Dispatch;
 use info::Info;
 use listener::Acceptor;
@@ -124,6 +127,7 @@ impl Endpoint {
             admission_time_max: config.authorization_time_max,
             ping_interval: config.ping_interval,
             write_time_max: config.write_time_max,
+            dismissals: Dismissals::default(),
             ending,
             cut: CancellationToken::new(),
             readers: TaskTracker::new(),
@@ -170,6 +174,21 @@ impl Endpoint {
         self.tasks.spawn(Arc::new(acceptor).run(listener, self.tasks.clone()));
     }
 
+    /// Sends clients to other servers whenever this broker has lost its cluster, until the endpoint stops.
+    pub fn follow_cluster(&self, broker: Broker) {
+        let terms = Arc::clone(&self.terms);
+        let rules = Arc::clone(&self.rules);
+        let following = async move {
+            loop {
+                broker.until_cluster_is_lost().await;
+                set_cluster_lost(&terms, &rules, true);
+                broker.until_cluster_is_found().await;
+                set_cluster_lost(&terms, &rules, false);
+            }
+        };
+        self.tasks.spawn(self.rules.ending.clone().run_until_cancelled_owned(following));
+    }
+
     /// Changes the users and the TLS settings. Clients that the new settings do not admit are disconnected. Clients
     /// whose permissions change are disconnected as well and have to connect again. A warning names each requirement
     /// that is dropped: a password or token, TLS, or a client certificate.
@@ -209,6 +228,12 @@ impl Endpoint {
     fn tell_of_stop(&self) {
         self.terms.change(|terms| !std::mem::replace(&mut terms.info.is_stopping, true));
     }
+}
+
+fn set_cluster_lost(terms: &CurrentTerms, rules: &ConnectionRules, is_lost: bool) {
+    // The addresses come first, because a client needs them when it leaves.
+    terms.change(|terms| std::mem::replace(&mut terms.info.connect_urls.is_cluster_lost, is_lost) != is_lost);
+    rules.dismissals.set_cluster_lost(is_lost);
 }
 
 #[cfg(test)]

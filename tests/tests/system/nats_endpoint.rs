@@ -9,7 +9,7 @@ use liftbridge_tests::cluster::Cluster;
 use liftbridge_tests::server::{Options, Server, within};
 use rustix::process::Signal;
 use tempfile::TempDir;
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 const LISTEN: &str = "nats: {embedded: true, listen: \"127.0.0.1:0\"}";
@@ -179,6 +179,32 @@ async fn a_client_whose_server_dies_goes_on_at_another_one() {
     within("a message by way of another server", heard).await;
     // The servers no longer name the dead one to clients that connect.
     connect_to_one_of(2, cluster.members[0].running()).await;
+}
+
+#[tokio::test]
+async fn a_server_that_has_lost_its_cluster_names_the_others_and_sends_its_clients_away() {
+    let mut cluster = Cluster::start(3, &Options::default().with_config(LISTEN)).await;
+    let addresses = Vec::from_iter(cluster.members.iter().map(|member| member.running().nats.unwrap()));
+    connect_to_one_of(3, cluster.members[0].running()).await;
+    let visit = async |lines: &str| {
+        let mut socket = TcpStream::connect(addresses[0]).await.unwrap();
+        let lines = format!("CONNECT {{\"protocol\":1,\"verbose\":false}}\r\nPING\r\n{lines}");
+        socket.write_all(lines.as_bytes()).await.unwrap();
+        socket
+    };
+    let until_closed = async |mut socket: TcpStream| {
+        let mut heard = String::new();
+        within("the end of the connection", socket.read_to_string(&mut heard)).await.unwrap();
+        let info = heard.lines().rfind(|line| line.starts_with("INFO")).unwrap();
+        assert!(addresses.iter().all(|it| info.contains(&format!("\"{it}\""))) && !heard.contains("-ERR"), "{heard}");
+        heard
+    };
+    let earlier = visit("").await;
+    cluster.member("node-1").kill().await;
+    cluster.member("node-2").kill().await;
+    until_closed(earlier).await;
+    let heard = until_closed(visit("SUB a 1\r\nPUB a 6\r\nserved\r\n").await).await;
+    assert!(heard.contains("MSG a 1 6\r\nserved"), "{heard}");
 }
 
 /// A client that was told of so many servers when it connected: this library does not listen to later news.

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use liftbridge_auth::Authorized;
 use liftbridge_partition::{PartitionRoute, PublishError, PublishReply};
@@ -14,6 +15,9 @@ use crate::publish::bursts::Bursts;
 use crate::publish::publisher::Waiting;
 use crate::requests::SubjectMessage;
 use crate::streams::{LocalPartition, SubscriberChanges};
+
+/// How often a broker that has lost its cluster checks whether a controller answers it.
+const OUTAGE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A partition that this broker leads and that stores messages published on its subject. It counts for one
 /// leadership.
@@ -71,14 +75,39 @@ impl SubjectSubscribers {
         let here = node.replicas.streams.get_by_id(stream);
         let Some(here) = here.filter(|here| node.replicas.listens(here)) else { return Vec::new() };
         let group: Option<Arc<str>> = here.group.as_deref().map(Arc::from);
+        let broker = Broker::of(node);
+        // A leader that may have been replaced would take its group's messages away from the members that can store
+        // them. Without a group it takes nothing away, and stores the latest messages if it turns out to lead still.
+        let is_in_the_way = |partition: &LocalPartition| {
+            let agreed = || broker.agreed_partition(here.name.as_str(), partition.route().partition.to_wire());
+            group.is_some() && agreed().is_some_and(|(_, agreed)| !broker.names_as_leader(&agreed))
+        };
         let subscriber = |partition: &Arc<LocalPartition>| {
             let under = partition.leadership_here()?;
-            partition.takes_from_subject().then(|| {
+            (partition.takes_from_subject() && !is_in_the_way(partition)).then(|| {
                 let (group, partition) = (group.clone(), Arc::clone(partition));
                 SubjectSubscriber { stream, group, partition, under }
             })
         };
         here.partitions.iter().filter_map(subscriber).collect()
+    }
+
+    /// Makes [`Self::changed`] report the streams of load-balance groups whenever [`Broker::is_out_of_touch`]
+    /// changes. Runs until it is dropped.
+    pub async fn follow_cluster(self) {
+        let Some(broker) = self.node.upgrade().map(Broker::of) else { return };
+        let mut was_out_of_touch = false;
+        loop {
+            if !was_out_of_touch {
+                broker.until_cluster_is_lost().await;
+            }
+            if broker.is_out_of_touch() != was_out_of_touch {
+                was_out_of_touch = !was_out_of_touch;
+                let streams = broker.node.replicas.streams.all();
+                streams.iter().filter(|stream| stream.group.is_some()).for_each(|stream| self.changes.tell(stream.id));
+            }
+            tokio::time::sleep(OUTAGE_CHECK_INTERVAL).await;
+        }
     }
 
     /// Whether this stream exists.

@@ -47,6 +47,7 @@ impl UnattachedServer {
         );
         let mut tasks = JoinSet::new();
         tasks.spawn(message_connection.run());
+        tasks.spawn(reached.subject_subscribers().follow_cluster());
         tasks.spawn(answer_questions(reached, network, questions));
         Self { _tasks: tasks }
     }

@@ -1,10 +1,13 @@
 //! The options that a client sends with CONNECT, and their defaults.
 
+use std::net::IpAddr;
+
 use liftbridge_auth::check_name;
 use liftbridge_gate::Credentials;
 use serde::Deserialize;
 
 use crate::endpoint::authorization::ClientCredentials;
+use crate::endpoint::dismissals::ClientKey;
 use crate::endpoint::refusal::Refusal;
 
 /// The newest version of the client protocol.
@@ -46,6 +49,8 @@ pub(crate) struct Connect {
     no_responders: Option<bool>,
     protocol: Option<i64>,
     name: Option<String>,
+    /// The language of the client library. It only tells clients apart, so any value is accepted.
+    lang: serde_json::Value,
     user: Option<String>,
     pass: Option<String>,
     auth_token: Option<String>,
@@ -76,6 +81,11 @@ impl Connect {
     /// The client's name for quotas. NATS allows any name, so one that no quota can have counts as none.
     pub(crate) fn client_id(&self) -> Option<&str> {
         self.name.as_deref().filter(|name| check_name(name).is_ok())
+    }
+
+    /// What recognises this client when it connects again. It leaves out secrets, which may change meanwhile.
+    pub(crate) fn key(&self, address: IpAddr) -> ClientKey {
+        ClientKey::new(address, (&self.name, &self.user, self.lang.as_str()))
     }
 
     /// The options with their defaults filled in. Fails if the server does not support the combination.

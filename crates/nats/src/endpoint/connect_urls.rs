@@ -4,11 +4,14 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use liftbridge_types::BrokerId;
 
 /// The longest host name (255 bytes), with brackets, colon and port.
 const ADDRESS_BYTES_MAX: usize = 255 + 8;
+/// Links that go down within this time count as one outage. A server that left before may have been removed.
+const OUTAGE_SPREAD_MAX: Duration = Duration::from_mins(1);
 
 /// The address at which clients are told to find an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,32 +38,48 @@ impl AdvertisedAddress {
 pub(crate) struct ConnectUrls {
     /// `None` = clients are not told the address of this endpoint.
     own: Option<Arc<str>>,
-    others: BTreeMap<BrokerId, Arc<str>>,
+    others: BTreeMap<BrokerId, OtherEndpoint>,
+    /// Whether this server has lost its cluster.
+    pub(crate) is_cluster_lost: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct OtherEndpoint {
+    address: Arc<str>,
+    /// When the link to its server went down; `None` = it is up.
+    unlinked_at: Option<Instant>,
 }
 
 impl ConnectUrls {
     /// Only the address of this endpoint.
     pub(crate) fn new(own: Option<Arc<str>>) -> Self {
-        Self { own: own.filter(|own| is_address(own)), others: BTreeMap::new() }
+        Self { own: own.filter(|own| is_address(own)), ..Self::default() }
     }
 
     /// Notes the address of another server's endpoint; `None` = it has none. Returns whether this is a change.
     pub(crate) fn set(&mut self, server: &BrokerId, address: Option<&str>) -> bool {
-        let address = address.filter(|address| is_address(address));
-        if self.others.get(server).map(AsRef::as_ref) == address {
-            return false;
-        }
-        match address {
-            Some(address) => self.others.insert(server.clone(), address.into()),
-            None => self.others.remove(server),
+        let Some(address) = address.filter(|address| is_address(address)) else {
+            return self.others.remove(server).is_some();
         };
+        let linked = OtherEndpoint { address: address.into(), unlinked_at: None };
+        self.others.insert(server.clone(), linked.clone()) != Some(linked)
+    }
+
+    /// Notes that the link to another server is down. Returns whether this is a change.
+    pub(crate) fn unlink(&mut self, server: &BrokerId, now: Instant) -> bool {
+        let Some(other) = self.others.get_mut(server).filter(|other| other.unlinked_at.is_none()) else { return false };
+        other.unlinked_at = Some(now);
+        self.others.retain(|_, other| other.unlinked_at.is_none_or(|then| now - then <= OUTAGE_SPREAD_MAX));
         true
     }
 
     /// The addresses that a client at this IP address can use. A server that is stopping leaves out its own.
     pub(crate) fn of_use_to(&self, client: IpAddr, is_stopping: bool) -> Vec<&str> {
         let own = self.own.as_deref().filter(|_| !is_stopping);
-        let all = own.into_iter().chain(self.others.values().map(AsRef::as_ref));
+        // Clients forget a server that is left out. If this one is cut off, they need just those that it cannot reach.
+        let is_cut_off = self.is_cluster_lost || self.others.values().all(|other| other.unlinked_at.is_some());
+        let others = self.others.values().filter(|other| is_cut_off || other.unlinked_at.is_none());
+        let all = own.into_iter().chain(others.map(|other| &*other.address));
         all.filter(|address| client.is_loopback() || !is_loopback(address)).collect()
     }
 }
@@ -107,6 +126,25 @@ mod tests {
         assert_eq!(urls.of_use_to(LOCAL, true), ["nats.example:4222", "127.0.0.1:4333", "[::1]:4333"]);
         assert!(urls.set(&id("b"), None) && !urls.set(&id("b"), None));
         assert_eq!(urls.of_use_to(REMOTE, false), ["10.0.0.1:4222"]);
+    }
+
+    #[test]
+    fn a_server_that_is_cut_off_names_the_servers_that_it_has_lost() {
+        let mut urls = ConnectUrls::new(Some("a:1".into()));
+        let start = Instant::now();
+        let later = start + OUTAGE_SPREAD_MAX * 2;
+        for name in ["b", "c", "removed"] {
+            urls.set(&id(name), Some(&format!("{name}:1")));
+        }
+        assert!(urls.unlink(&id("removed"), start) && !urls.unlink(&id("removed"), later));
+        assert!(urls.unlink(&id("b"), later));
+        assert_eq!(urls.of_use_to(REMOTE, false), ["a:1", "c:1"]);
+        assert!(urls.unlink(&id("c"), later));
+        assert_eq!(urls.of_use_to(REMOTE, false), ["a:1", "b:1", "c:1"], "no link is left");
+        assert!(urls.set(&id("c"), Some("c:1")));
+        assert_eq!(urls.of_use_to(REMOTE, false), ["a:1", "c:1"]);
+        urls.is_cluster_lost = true;
+        assert_eq!(urls.of_use_to(REMOTE, false), ["a:1", "b:1", "c:1"], "`c` may be cut off, too");
     }
 
     #[test]

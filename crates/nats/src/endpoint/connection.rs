@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::endpoint::dismissals::Dismissals;
 use crate::endpoint::outbox::{Closed, Outbox};
 use crate::endpoint::session::{Resume, Session, Step};
 use crate::endpoint::subscription::Client;
@@ -36,6 +37,8 @@ pub(crate) struct ConnectionRules {
     pub(crate) ping_interval: Duration,
     /// How long a client may take to read one piece of output.
     pub(crate) write_time_max: Duration,
+    /// Ends connections while the cluster is lost.
+    pub(crate) dismissals: Dismissals,
     /// Cancelled when connections have to end after writing what waits.
     pub(crate) ending: CancellationToken,
     /// Cancelled when connections have to end at once.
@@ -65,7 +68,8 @@ pub(crate) async fn serve(
     let end = {
         let reading = async {
             let reads = rules.readers.token();
-            let is_done = !session.on_start() || read(&mut reader, &mut session, rules, &mut terms).await;
+            let is_done =
+                !session.on_start() || read_until_dismissed(&mut reader, client, &mut session, rules, &mut terms).await;
             drop(reads);
             if !is_done {
                 // Acknowledgements for its messages may still arrive.
@@ -86,6 +90,25 @@ pub(crate) async fn serve(
         say_farewell(&mut reader, &mut writer).await;
     }
     end
+}
+
+/// Like [`read`], but also ends when the client has to go to another server. It may be waiting for room in a stream
+/// then, which a server without its cluster does not get.
+async fn read_until_dismissed(
+    reader: &mut (impl AsyncRead + Unpin),
+    client: &Client,
+    session: &mut Session,
+    rules: &ConnectionRules,
+    terms: &mut KnownTerms,
+) -> bool {
+    tokio::select! {
+        biased;
+        is_done = read(reader, session, rules, terms) => return is_done,
+        () = async { rules.dismissals.until_due(*client.key.wait().await).await } => {}
+    }
+    // The client gets the newest addresses, and no error: after an unknown error, some libraries do not reconnect.
+    session.on_terms(terms.newest());
+    true
 }
 
 /// Reads operations and does them until the client has closed the connection or is refused. Returns `false` if the

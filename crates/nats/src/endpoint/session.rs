@@ -18,8 +18,9 @@ use liftbridge_subject_tree::is_legal;
 use tracing::debug;
 
 use crate::endpoint::authorization::ClientCredentials;
-use crate::endpoint::client_options::ClientOptions;
+use crate::endpoint::client_options::{ClientOptions, Connect};
 use crate::endpoint::config::EndpointLimits;
+use crate::endpoint::dismissals::ClientKey;
 use crate::endpoint::dispatcher::{Dispatch, Dispatcher};
 use crate::endpoint::message::Message;
 use crate::endpoint::metrics::Refused;
@@ -81,6 +82,7 @@ pub(crate) struct Session {
     options: ClientOptions,
     terms: Arc<Terms>,
     shown: ClientCredentials,
+    key: ClientKey,
     pub(crate) gate_session: GateSession,
     /// `None` = the client has not logged in.
     admitted: Option<Admitted>,
@@ -110,6 +112,7 @@ impl Session {
         Self {
             terms,
             shown: ClientCredentials::default(),
+            key: Connect::default().key(client.address.ip()),
             gate_session,
             admitted: None,
             is_logging_in: false,

@@ -9,8 +9,10 @@ use liftbridge_auth::Action;
 use liftbridge_gate::{Caller, Need};
 use liftbridge_subject_tree::ListIndex;
 use parking_lot::Mutex;
+use tokio::sync::SetOnce;
 
 use crate::Sender;
+use crate::endpoint::dismissals::ClientKey;
 use crate::endpoint::message::Message;
 use crate::endpoint::outbox::{Outbox, Pushed};
 use crate::endpoint::permissions::Permissions;
@@ -32,6 +34,8 @@ pub(crate) struct Client {
     pub(crate) id: u64,
     pub(crate) address: SocketAddr,
     pub(crate) outbox: Outbox,
+    /// Set when the client has logged in.
+    pub(crate) key: SetOnce<ClientKey>,
     /// Names of subscriptions that ended with their last delivery. The client's session has not taken note of them
     /// yet.
     ended: Mutex<Vec<Box<str>>>,
@@ -40,7 +44,7 @@ pub(crate) struct Client {
 impl Client {
     /// A client that has just connected.
     pub(crate) fn new(id: u64, address: SocketAddr, outbox: Outbox) -> Self {
-        Self { id, address, outbox, ended: Mutex::default() }
+        Self { id, address, outbox, key: SetOnce::new(), ended: Mutex::default() }
     }
 
     /// The names of the subscriptions that have ended since the last call. The client may have given a name to a

@@ -55,6 +55,11 @@ impl KnownTerms {
         &self.known
     }
 
+    /// The current terms. Does not change what [`KnownTerms::known`] returns.
+    pub(crate) fn newest(&self) -> Arc<Terms> {
+        Arc::clone(&self.current.borrow())
+    }
+
     /// Waits for changed terms; `None` = the endpoint is gone, so there will be no more changes. Cancel safe.
     pub(crate) async fn changed(&mut self) -> Option<&Arc<Terms>> {
         self.current.changed().await.ok()?;

@@ -361,6 +361,46 @@ async fn a_server_that_stops_says_so_and_still_delivers_everything_published_bef
     within("the end of the connection", until_over).await;
 }
 
+/// Streams that never have room. The first message gives a permit.
+struct Full(Arc<tokio::sync::Notify>);
+
+impl MessageSink for Full {
+    fn reaches(&mut self, _subject: &str) -> bool {
+        true
+    }
+
+    fn take(&mut self, _sender: &mut Sender, _message: Published<'_>) -> Result<Option<Waiting>, Forbidden> {
+        self.0.notify_one();
+        Ok(Some(Box::pin(std::future::pending())))
+    }
+
+    fn hand_over(&mut self) -> Option<Waiting> {
+        None
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_waits_for_room_leaves_with_the_addresses_of_the_others_when_the_cluster_is_lost() {
+    let mut endpoint = Endpoint::bind(config(), open_gate()).await.unwrap();
+    let waits = Arc::new(tokio::sync::Notify::new());
+    let told = Arc::clone(&waits);
+    endpoint.serve("test", "cluster", Arc::new(move || Box::new(Full(Arc::clone(&told)))));
+    let [linked, unlinked] = ["b", "c"].map(|id| liftbridge_types::BrokerId::new(id).unwrap());
+    endpoint.terms.change(|terms| {
+        let urls = &mut terms.info.connect_urls;
+        urls.set(&linked, Some("b:1"))
+            && urls.set(&unlinked, Some("c:1"))
+            && urls.unlink(&unlinked, std::time::Instant::now())
+    });
+    let mut client = TcpStream::connect(endpoint.address()).await.unwrap();
+    client.write_all(b"CONNECT {\"protocol\":1,\"verbose\":false}\r\nPING\r\nPUB a 1\r\n1\r\n").await.unwrap();
+    within("the message", waits.notified()).await;
+    set_cluster_lost(&endpoint.terms, &endpoint.rules, true);
+    let mut heard = String::new();
+    within("the end", client.read_to_string(&mut heard)).await.unwrap();
+    assert!(heard.ends_with("\"connect_urls\":[\"b:1\",\"c:1\"]}\r\n") && !heard.contains("-ERR"), "{heard}");
+}
+
 /// Streams that store messages only when they are handed over.
 #[derive(Clone, Default)]
 struct Patient {

@@ -75,6 +75,7 @@ impl NatsEndpoint {
     /// Starts to accept clients. Streams then receive the messages that NATS clients publish, and NATS clients
     /// receive the messages that are published through the API.
     pub(super) fn serve(&mut self, broker: &Broker, namespace: &str, peers: Option<&PeerListener>) {
+        self.endpoint.follow_cluster(broker.clone());
         let network = self.endpoint.network();
         broker.publishing().attach(Arc::new(NatsSubscribers::new(Arc::clone(&network))));
         let peer_address = peers.map(PeerListener::advertised);

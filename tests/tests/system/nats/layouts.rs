@@ -8,7 +8,8 @@ use async_nats::Client as NatsClient;
 use liftbridge_tests::api::{Client, connect, message, metadata, open, publish, stream, subscribe, values, wire};
 use liftbridge_tests::cluster::Cluster;
 use liftbridge_tests::nats::{NatsServer, client};
-use liftbridge_tests::server::{Options, within};
+use liftbridge_tests::server::{Options, next_check, within};
+use rustix::process::Signal;
 
 use super::{attached_to, header};
 
@@ -206,4 +207,40 @@ async fn a_server_finds_its_cluster_through_the_endpoint_of_the_founder() {
     assert_eq!(metadata(&mut connect(&second).await).await.unwrap().brokers.len(), 2);
     let told = second.stderr().so_far();
     assert!(!told.contains("may not reach it yet"), "{told}");
+}
+
+#[tokio::test]
+async fn a_leader_that_has_lost_its_cluster_leaves_its_group_until_the_cluster_is_back() {
+    let Some(nats_server) = NatsServer::start(&[]).await else { return };
+    let cluster = Cluster::start(3, &attached_to(&nats_server.address)).await;
+    let request = wire::CreateStreamRequest {
+        subject: "jobs".to_owned(),
+        group: "workers".to_owned(),
+        replication_factor: 3,
+        ..stream("jobs")
+    };
+    connect(cluster.members[0].running()).await.create_stream(request).await.unwrap();
+    let leader = cluster.until("all replicas", "node-0", "jobs", |it| it.isr.len() == 3).await.leader;
+    let nats = client(&nats_server.address).await;
+    let publish = async || {
+        let request = async_nats::Request::new().headers(header("Liftbridge-Ack", "all"));
+        let answer = nats.send_request("jobs", request.timeout(Some(Duration::from_millis(300)))).await;
+        answer.map(drop).map_err(|error| error.kind())
+    };
+    let until = async |what, wanted| {
+        let asking = async {
+            while publish().await != wanted {
+                next_check().await;
+            }
+        };
+        within(what, asking).await;
+    };
+    let signal_others = |signal| {
+        cluster.members.iter().filter(|it| it.id != leader).for_each(|other| other.running().signal(signal));
+    };
+    until("an ack", Ok(())).await;
+    signal_others(Signal::STOP);
+    until("the end of the subscription", Err(async_nats::RequestErrorKind::NoResponders)).await;
+    signal_others(Signal::CONT);
+    until("an ack after the outage", Ok(())).await;
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use liftbridge_broker::FrameInbox;
@@ -95,7 +96,7 @@ impl FrameInbox for NeighbourInbox {
             }
         }
         if !is_up {
-            self.on_address(peer, None);
+            self.terms.change(|terms| terms.info.connect_urls.unlink(peer, Instant::now()));
         }
         self.shared.neighbours.on_link(peer, is_up);
     }

@@ -121,6 +121,7 @@ impl Session {
     pub(super) fn on_connect(&mut self, options: &[u8]) -> Result<Option<Step>, Refusal> {
         let connect = Connect::read(options)?;
         self.shown = connect.shown();
+        self.key = connect.key(self.client.address.ip());
         let authorization = &self.terms.authorization;
         let Some(admission) = authorization.admit(&self.shown) else {
             let reason = "the configuration of the NATS endpoint has no such password or token";
@@ -165,6 +166,8 @@ impl Session {
             let is_same = admitted.sender.caller().identity() == caller.identity();
             return is_same.then_some(()).ok_or(Refusal::Unauthorized);
         }
+        // A client is admitted only once, so the key is not set yet.
+        let _ = self.client.key.set(self.key);
         self.client.outbox.belongs_to(caller.owner());
         self.subscriptions.share.belongs_to(caller.owner());
         let sender = Sender::new(caller, Arc::clone(&admission.permissions));

@@ -9,6 +9,7 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use liftbridge_gate::GateSession;
 use liftbridge_ingest_formats::Format;
 use liftbridge_pool::SchedulerHandle;
@@ -18,7 +19,7 @@ use super::context::Api;
 use super::influx::{self, Version};
 use super::parameters::Known;
 use super::refusal::{Code, Refusal};
-use super::{admin, browsers, login, publish, queues, read, registry};
+use super::{admin, browsers, login, outage, publish, queues, read, registry};
 
 const DESCRIPTION: &str = include_str!("openapi.json");
 
@@ -157,14 +158,24 @@ async fn answer(api: Arc<Api>, &(_, handler, known): &Route, request: Request) -
             to_its_end(&tasks, turns, async move { influx::write(&api, version, known, &head, body).await }).await
         }
         Handler::Read => Box::pin(read::read(api, known, head)).await,
-        Handler::Admin(_) => Box::pin(admin::answer_for_api(&api, &head, body)).await.into_response(),
-        Handler::Take => Box::pin(queues::take(&api, known, &head)).await.into_response(),
-        Handler::Settle => Box::pin(queues::settle(&api, known, &head, body)).await.into_response(),
+        // Operators need the answers to their questions most during an outage.
+        Handler::Admin(_) if head.method == Method::GET => {
+            admin::answer_for_api(&api, &head, body).boxed().await.into_response()
+        }
+        Handler::Admin(_) => change(&api, admin::answer_for_api(&api, &head, body).boxed()).await,
+        Handler::Take => change(&api, queues::take(&api, known, &head).boxed()).await,
+        Handler::Settle => change(&api, queues::settle(&api, known, &head, body).boxed()).await,
         Handler::InfluxPing => influx::ping(),
         Handler::InfluxQuery => Box::pin(influx::query(&api, known, &head, body)).await,
         Handler::Token => Box::pin(login::token(&api, &head)).await.into_response(),
         Handler::Description => ([(header::CONTENT_TYPE, "application/json")], DESCRIPTION).into_response(),
     }
+}
+
+/// The answer to a request that changes something, or a 503 if an outage keeps it waiting.
+async fn change(api: &Api, answering: BoxFuture<'_, Result<Response, Refusal>>) -> Response {
+    let unknown = || Err(Refusal::unavailable(format!("{}: the request may have had its effect", outage::REASON)));
+    api.outages.unless_cut_off(answering).await.unwrap_or_else(unknown).into_response()
 }
 
 /// Runs a publish as a task, which goes on if the client leaves. Otherwise a part of a whole body would be stored.

@@ -15,6 +15,7 @@ use tokio::sync::SetOnce;
 
 use super::browsers::{Browsers, Origin};
 use super::login::Requester;
+use super::outage::Outages;
 use super::refusal::Refusal;
 
 /// How long a request waits for a broker that is starting, which usually takes milliseconds.
@@ -45,6 +46,7 @@ pub struct HttpApiConfig {
 #[derive(Debug)]
 pub(crate) struct Api {
     backend: Arc<SetOnce<Broker>>,
+    pub(super) outages: Outages,
     pub(super) lifetime: Lifetime,
     pub(super) browsers: Browsers,
     pub(super) is_on_loopback: bool,
@@ -63,6 +65,7 @@ impl Api {
         lifetime: Lifetime,
     ) -> Self {
         Self {
+            outages: Outages::of(&backend),
             backend,
             lifetime,
             is_on_loopback,

@@ -149,6 +149,10 @@ impl Refusal {
         Self::unavailable("the server is stopping")
     }
 
+    pub(super) fn cut_off() -> Self {
+        Self::unavailable(crate::outage::REASON)
+    }
+
     /// `count` messages were stored before, the first of them at `offset`.
     pub(super) fn duplicate(offset: u64, count: u64) -> Self {
         let what = if count == 1 { "a message was".to_owned() } else { format!("{count} messages were") };

@@ -1,5 +1,6 @@
 //! Serves the connections of the HTTP listener: their limits, and the routes of each.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use tracing::debug;
 use crate::console::{self, Console};
 use crate::context::Api;
 use crate::mqtt_socket::{self, ServeMqtt};
+use crate::outage::Outages;
 use crate::under_way::{ConnectionInUse, UnderWay};
 use crate::{api, health, metrics};
 
@@ -74,6 +76,7 @@ pub(crate) struct HttpState {
 #[derive(Clone, Debug)]
 pub(crate) struct HttpServer {
     gate: Gate,
+    outages: Outages,
     routes: Router,
     /// The routes for clients without a certificate, if other clients need one.
     routes_without_certificate: Option<Router>,
@@ -101,6 +104,7 @@ impl HttpServer {
         let (probes, api) = (finished(probes), api.map(Arc::new));
         Self {
             gate: state.gate.clone(),
+            outages: Outages::of(&state.backend),
             routes: probes
                 .merge(console::routes(console))
                 .merge(mqtt_socket::routes(api.clone(), mqtt))
@@ -112,13 +116,21 @@ impl HttpServer {
     /// Only the routes of the registry of schemas.
     pub(crate) fn of_registry(gate: Gate, api: Api, tls: HttpTls) -> Self {
         let routes_without_certificate = (tls == HttpTls::Mutual).then(|| Router::new().fallback(certificate_required));
-        Self { gate, routes: api::registry_routes(Arc::new(api)), routes_without_certificate }
+        Self {
+            gate,
+            outages: api.outages.clone(),
+            routes: api::registry_routes(Arc::new(api)),
+            routes_without_certificate,
+        }
     }
 }
 
 impl Serve for HttpServer {
     /// Returns when the connection ends, and the WebSocket that it may become.
     async fn serve(&self, connection: Connection, lifetime: Lifetime) {
+        // An outage closes this connection as a stop does: after the answers that are under way.
+        let lifetime = Lifetime { stopping: lifetime.stopping.child_token(), ..lifetime };
+        let closing = &lifetime.stopping;
         let gate_session = connection.visit(&self.gate, Protocol::Http);
         let throttle = connection.throttle();
         let routes = self.routes_without_certificate.as_ref().filter(|_| connection.certificate().is_none());
@@ -139,16 +151,31 @@ impl Serve for HttpServer {
             request.extensions_mut().insert(gate_session.clone());
             request.extensions_mut().insert(throttle.clone());
             request.extensions_mut().insert(ConnectionInUse::new(requests.token()));
+            let version = request.version();
+            let outages = self.outages.clone();
+            let closing = closing.clone();
             let answered = routes.clone().oneshot(request);
             async move {
-                match under_way {
-                    Ok(under_way) => answered.await.map(|answer| under_way.answer(answer)),
-                    Err(refusal) => Ok(refusal.into_response()),
-                }
+                let mut answer = match under_way {
+                    Ok(under_way) => under_way.answer(answered.await?),
+                    Err(refusal) => refusal.into_response(),
+                };
+                outages.close_after(&mut answer, version, &closing);
+                Ok::<_, Infallible>(answer)
             }
         });
         let served = builder.serve_connection_with_upgrades(TokioIo::new(connection), service);
-        if let Err(error) = lifetime.until_dismissed(&gate_session, &throttle, served, &requests).await {
+        let close_at_outage = async {
+            self.outages.until_next().await;
+            closing.cancel();
+            std::future::pending().await
+        };
+        let ended = tokio::select! {
+            biased;
+            ended = lifetime.until_dismissed(&gate_session, &throttle, served, &requests) => ended,
+            never = close_at_outage => never,
+        };
+        if let Err(error) = ended {
             debug!(%error, "connection broke");
         }
         requests.close();

@@ -4,6 +4,7 @@
 //! Only the leader answers, so a client finds every message that was acknowledged to it under `ALL`. No call stays open
 //! with data in it, so a slow client holds up nothing on the link between servers.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +27,8 @@ const RECORDS_TARGET: usize = 8192;
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// How long the leader may take to answer, in addition to the wait.
 const TIMEOUT: Duration = Duration::from_secs(7);
+/// How often a reader that stays during an outage checks whether it still can.
+const OUTAGE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl ReadCalls<'_> {
     /// The outline of a stream.
@@ -67,6 +70,24 @@ impl ReadCalls<'_> {
     pub fn has_grown(self, outline: &StreamOutline) -> bool {
         let stream = self.node.replicas.streams.get_by_id(outline.id);
         stream.is_some_and(|stream| stream.partitions.len() > outline.partition_count as usize)
+    }
+
+    /// Returns when a reader of these partitions has to go to another server for new messages, because this one has
+    /// lost its cluster. A reader can stay if this server certainly leads them all, as it does with their only replica.
+    #[boxed]
+    pub async fn until_reader_must_leave(self, outline: &StreamOutline, partitions: Range<u32>) {
+        let is_led_here = |number: u32| {
+            let agreed = self.broker.agreed_partition(outline.name.as_str(), number.cast_signed());
+            agreed
+                .is_some_and(|(_, it)| it.leader.as_ref() == Some(self.broker.id()) && self.broker.names_as_leader(&it))
+        };
+        loop {
+            self.broker.until_cluster_is_lost().await;
+            if !partitions.clone().all(is_led_here) {
+                return;
+            }
+            tokio::time::sleep(OUTAGE_CHECK_INTERVAL).await;
+        }
     }
 
     /// Reads a partition once, here or at its leader. It counts as a subscription there while it runs.

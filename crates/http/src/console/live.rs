@@ -17,7 +17,7 @@ use super::messages::{request, text_of};
 use crate::context::Caller;
 use crate::parameters::header_text;
 use crate::read::{Filter, Item, Reader};
-use crate::refusal::Refusal;
+use crate::refusal::{Code, Refusal};
 
 /// The live view sends this many messages a second, and counts the others.
 const LIVE_MESSAGES_PER_SECOND: usize = 50;
@@ -73,10 +73,16 @@ impl Live {
             let has_news = !self.messages.is_empty() || self.skipped > 0;
             let due = began + if has_news { EVENT_INTERVAL } else { HEARTBEAT_INTERVAL };
             // On a busy stream the wait is always ready, and would never time out.
-            if Instant::now() >= due || timeout_at(due, self.reader.wait()).await.ok().transpose()?.is_none() {
+            if Instant::now() >= due {
                 return Ok(());
             }
-            self.take_items().await;
+            match timeout_at(due, self.reader.wait()).await {
+                Ok(Ok(())) => self.take_items().await,
+                // The page gets what was read. The next wait meets the same refusal.
+                Ok(Err(refusal)) if has_news && refusal.code == Code::Unavailable => return Ok(()),
+                Ok(Err(refusal)) => return Err(refusal),
+                Err(_) => return Ok(()),
+            }
         }
     }
 

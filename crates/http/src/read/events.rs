@@ -96,6 +96,8 @@ impl Events {
         sleep(OPENING_PAUSE).await;
         match Reader::open(&self.api, &self.request).await {
             Ok(reader) => Some(position(self.reader.insert(reader))),
+            // The browser's next connection may reach a server that can read.
+            Err(_) if self.api.outages.is_ongoing() => None,
             Err(refusal) => (refusal.code == Code::Unavailable).then(|| b":\n\n".to_vec()),
         }
     }

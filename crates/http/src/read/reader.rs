@@ -262,11 +262,25 @@ impl Reader {
 
     /// Waits until a partition is worth reading again.
     pub(super) async fn wait_for_news(&mut self) -> Result<(), Refusal> {
+        let must_leave = self.until_it_must_leave();
         tokio::select! {
-            Some(index) = self.waiting.next() => self.due.push_back(index?),
+            biased;
             refusal = &mut self.refused => return Err(refusal.into()),
+            // This comes before the news, because a partition that fails is always due again.
+            refusal = must_leave, if self.arriving.is_empty() => return Err(refusal),
+            Some(index) = self.waiting.next() => self.due.push_back(index?),
         }
         Ok(())
+    }
+
+    /// Resolves when new messages can only be had from another server.
+    pub(super) fn until_it_must_leave(&self) -> impl Future<Output = Refusal> + use<> {
+        let source = Arc::clone(&self.source);
+        let partitions = self.partition(0)..self.partition(self.position.offsets.len());
+        async move {
+            source.caller.broker.reading().until_reader_must_leave(&source.stream, partitions).await;
+            Refusal::cut_off()
+        }
     }
 
     fn take_in(&mut self, index: usize, mut fetched: Fetched) {

@@ -22,6 +22,7 @@ use super::reader::Reader;
 use super::request::ReadRequest;
 use crate::context::Api;
 use crate::metric_names::count_reader;
+use crate::outage;
 use crate::refusal::{Code, Refusal};
 use crate::under_way::ConnectionInUse;
 use connection::{Close, SocketConnection};
@@ -101,8 +102,12 @@ impl Session<'_> {
         let Err(close) = self.exchange().await;
         // The page learns the outcome of what the server has accepted.
         while close.is_heard() && self.publishes.has_unanswered() {
-            let answers = self.api.lifetime.giving_up.run_until_cancelled(self.publishes.answers()).await;
-            let answers = answers.unwrap_or_else(|| self.publishes.give_up());
+            let answers = self.api.outages.unless_cut_off(self.publishes.answers());
+            let answers = match self.api.lifetime.giving_up.run_until_cancelled(answers).await {
+                Some(Some(answers)) => answers,
+                Some(None) => self.publishes.give_up(outage::REASON),
+                None => self.publishes.give_up("the server has stopped"),
+            };
             if self.connection.send(answers).await.is_err() {
                 break;
             }
@@ -116,8 +121,11 @@ impl Session<'_> {
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let is_listening = self.publishes.has_room();
+            let must_leave = self.reader.until_it_must_leave();
             tokio::select! {
                 () = self.api.lifetime.stopping.cancelled() => return Err(Close::stopping()),
+                // A page with credit learns this from its reader, after the messages that are here.
+                refusal = must_leave, if self.credit == Some(0) => return Err(Close::refused(refusal)),
                 answers = self.publishes.answers() => self.connection.send(answers).await?,
                 frame = self.connection.receive(), if is_listening => self.on_frames(frame)?,
                 read = self.reader.wait(), if self.credit != Some(0) => {

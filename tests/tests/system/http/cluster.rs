@@ -2,11 +2,15 @@
 
 use std::ops::Range;
 
+use axum::body::Body;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use liftbridge_tests::api::{connect, stream, wire};
 use liftbridge_tests::cluster::Cluster;
 use liftbridge_tests::server::{Options, Server, next_check, within};
 use rustix::process::Signal;
 use serde_json::json;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use tonic::Code;
 
 use super::client::{Answer, get, post};
@@ -129,4 +133,63 @@ async fn events_go_on_without_gap_or_repetition_when_the_leader_is_killed() {
         }
         assert_eq!(read, (0..400).collect::<Vec<_>>());
     }
+}
+
+/// Asks for `/health` on a connection that the client would keep, and returns when the server has closed it.
+async fn until_closed_in_both_versions(server: &Server) -> String {
+    let mut first = TcpStream::connect(server.http).await.unwrap();
+    first.write_all(b"GET /health HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
+    let second = TokioIo::new(TcpStream::connect(server.http).await.unwrap());
+    let (mut sender, connection) = hyper::client::conn::http2::handshake(TokioExecutor::new(), second).await.unwrap();
+    let connection = tokio::spawn(connection);
+    let request = hyper::Request::get("http://localhost/health").body(Body::empty()).unwrap();
+    assert_eq!(sender.send_request(request).await.unwrap().status(), 200);
+    within("a GOAWAY", connection).await.unwrap().unwrap();
+    let mut answer = String::new();
+    within("the end of the connection", first.read_to_string(&mut answer)).await.unwrap();
+    answer
+}
+
+#[tokio::test]
+async fn a_server_that_has_lost_its_cluster_sends_its_clients_away() {
+    let (cluster, leader) = start(3, &Options::default()).await;
+    let server = cluster.members.iter().find(|it| it.id == leader).unwrap().running();
+    publish(server, 0..1).await;
+    let mut events = Events::open(get(server, MESSAGES)).await;
+    let socket = Socket::open(server, MESSAGES).await;
+    let without_credit = Socket::open(server, &format!("{MESSAGES}?credit=0")).await;
+    cluster.members.iter().filter(|it| it.id != leader).for_each(|other| other.running().signal(Signal::STOP));
+    let unacknowledged = async {
+        loop {
+            // A signal takes a moment, in which the followers can still acknowledge.
+            let answer = post(server, &format!("{PUBLISH}/json?timeout=300"), "1").send().await;
+            if answer.status != 200 {
+                return answer;
+            }
+        }
+    };
+    let (answer, _) = tokio::join!(unacknowledged, until_closed_in_both_versions(server));
+    answer.refusal(503, "unavailable");
+    assert_eq!(answer.header("connection"), Some("close"));
+    while events.next().await.is_some() {}
+    assert_eq!([socket.rest().await.1, without_credit.rest().await.1], [1013; 2]);
+
+    // A client that comes back is answered, and is not kept.
+    assert!(until_closed_in_both_versions(server).await.contains("connection: close"));
+    get(server, &format!("{MESSAGES}?from={}&wait=60", events.last_id)).send().await.refusal(503, "unavailable");
+    assert_eq!(Events::open(get(server, MESSAGES)).await.next().await, None);
+    let refused = post(server, &format!("{PUBLISH}/json"), "1").send().await;
+    assert_eq!(refused.refusal(503, "unavailable")["stored"], "no");
+}
+
+#[tokio::test]
+async fn a_server_that_has_lost_its_cluster_keeps_the_readers_of_a_stream_that_only_it_has() {
+    let (cluster, leader) = start(1, &Options::default()).await;
+    let server = cluster.members.iter().find(|it| it.id == leader).unwrap().running();
+    let mut earlier = Events::open(get(server, MESSAGES)).await;
+    cluster.members.iter().filter(|it| it.id != leader).for_each(|other| other.running().signal(Signal::STOP));
+    until_closed_in_both_versions(server).await;
+    let mut later = Socket::open(server, MESSAGES).await;
+    publish(server, 7..8).await;
+    assert_eq!([numbers(&earlier.messages(1).await), numbers(&later.messages(1).await)], [[7]; 2]);
 }

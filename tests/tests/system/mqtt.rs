@@ -1,6 +1,7 @@
 //! MQTT byte by byte. `conformance/mqtt` has the tests with real clients.
 
 use liftbridge_tests::admin::admin;
+use liftbridge_tests::cluster::Cluster;
 use liftbridge_tests::server::{Options, Server, within};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -82,4 +83,37 @@ async fn a_read_only_stream_takes_subscribers_and_a_will_waits_until_it_is_writa
     server.stderr().line_with("the will of an MQTT client waits").await.unwrap();
     admin(&server, &["streams", "set-readonly", "mqtt", "--off"]).await.succeeded();
     device.exchange(b"", b"\x30\x07\0\x01tgone").await;
+}
+
+#[tokio::test]
+async fn a_server_that_has_lost_its_cluster_closes_its_connections_and_refuses_new_ones() {
+    const CONNECT_5: &[u8] = b"\x10\x0E\0\x04MQTT\x05\x02\0\0\0\0\x01e";
+    let mut cluster = Cluster::start(3, &options()).await;
+    let address = cluster.members[0].running().mqtt.unwrap();
+    let send = async |packet: &[u8]| {
+        let mut device = Device(TcpStream::connect(address).await.unwrap());
+        device.0.write_all(packet).await.unwrap();
+        device
+    };
+    let rest = async |mut device: Device| {
+        let mut packets = Vec::new();
+        within("the end of the connection", device.0.read_to_end(&mut packets)).await.unwrap();
+        packets
+    };
+    let of_version_3 = Device::connect(cluster.members[0].running(), NEW_SESSION).await;
+    let mut of_version_5 = send(CONNECT_5).await;
+    of_version_5.exchange(b"", b"\x20").await;
+    let connack_bytes = of_version_5.0.read_u8().await.unwrap();
+    of_version_5.0.read_exact(&mut vec![0; connack_bytes.into()]).await.unwrap();
+
+    cluster.member("node-1").kill().await;
+    cluster.member("node-2").kill().await;
+    // This client comes before the server knows of the outage. It does not wait until its session's table gives up.
+    let killed_at = std::time::Instant::now();
+    assert_eq!(rest(send(b"\x10\x0D\0\x04MQTT\x04\0\0\0\0\x01f").await).await, b"\x20\x02\0\x03");
+    assert!(killed_at.elapsed().as_secs() < 9, "{:?}", killed_at.elapsed());
+    assert_eq!(rest(of_version_3).await, b"");
+    assert!(matches!(rest(of_version_5).await[..], [0xE0, _, 0x89, ..]), "a DISCONNECT with `Server busy`");
+    assert_eq!(rest(send(CONNECT).await).await, b"\x20\x02\0\x03");
+    assert!(matches!(rest(send(CONNECT_5).await).await[..], [0x20, _, 0, 0x88, ..]), "`Server unavailable`");
 }

@@ -8,7 +8,7 @@ use liftbridge_auth::Authorized;
 use liftbridge_broker::OpenedSession;
 use liftbridge_gate::{Caller, Credentials, GateSession};
 use liftbridge_mqtt_state::{
-    OpenSession, RoutedMessage, SessionKey, TopicMessage, WillChoice, encoded_len, subject_of,
+    Eviction, OpenSession, RoutedMessage, SessionKey, TopicMessage, WillChoice, encoded_len, subject_of,
 };
 use tokio::time::{Instant, sleep, timeout};
 
@@ -60,8 +60,11 @@ impl Connection {
                 while input.read_ahead().await.is_ok() {}
             };
             tokio::select! {
+                biased;
                 welcomed = opening => Ok(welcomed?),
                 () = given_up => Err(End::ByClient),
+                // The session cannot be opened here any more, and the attempts would go on for many seconds.
+                () = context.broker.until_cluster_is_lost() => Err(Refusal::from(Eviction::CutOff).into()),
             }
         };
         match welcomed.await {

@@ -14,6 +14,7 @@ mod removal;
 
 pub(crate) use agreement::{TIMEOUT, answered};
 pub(crate) use call_timeout::{CATCHING_UP_TIMEOUT, CallTimeout};
+pub(crate) use contact::LinkNumber;
 pub(crate) use lifecycle::{Lifecycle, Phase};
 pub(crate) use member::ClusterMember;
 pub use peer_frames::{FrameInbox, PeerFrames};

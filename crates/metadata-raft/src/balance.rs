@@ -14,15 +14,23 @@ use crate::state::{BrokenLink, Brokers, DiskSpeed, Partition, Stream, Streams};
 
 /// The most leaderships that are given back at once. This happens once a second at most.
 pub(crate) const MOVES_AT_ONCE_MAX: usize = 512;
+/// The same for a leader whose partitions wait until they have moved.
+const URGENT_MOVES_AT_ONCE_MAX: usize = 8192;
 /// The most unclean elections that are held at once. Each is an entry of its own.
 const ELECTIONS_AT_ONCE_MAX: usize = 32;
 
 impl ClusterState {
-    /// The next leaderships that this broker should give away, 512 at most. None if it is stopping, because a stop has
-    /// its own pace. The `unsteady` brokers were fenced again and again, and get no leaderships back yet.
+    /// The next leaderships that this broker should give away. None if it is stopping, because a stop has its own
+    /// pace. The `unsteady` brokers were fenced again and again, and get no leaderships back yet.
     pub fn strayed_leaderships(&self, leader: &BrokerId, unsteady: &BTreeSet<BrokerId>) -> Vec<MoveLeader> {
         let is_stopping = self.brokers.get(leader).is_some_and(|broker| broker.is_stopping);
-        let count_max = if is_stopping { 0 } else { MOVES_AT_ONCE_MAX };
+        let count_max = if is_stopping {
+            0
+        } else if self.brokers.is_worst_linked(leader) {
+            URGENT_MOVES_AT_ONCE_MAX
+        } else {
+            MOVES_AT_ONCE_MAX
+        };
         Successors::new(self, unsteady).moves_from(leader, count_max)
     }
 
@@ -63,17 +71,17 @@ impl<'a> Successors<'a> {
 
     /// The first of these that applies:
     ///
-    /// 1. For a leader that broken links keep from committing, an in-sync or eligible replica that could.
+    /// 1. For a leader that lacks followers because of broken links, an in-sync or eligible replica that has enough.
     /// 2. The preferred leader, unless it has more broken links than the leader.
     /// 3. For a leader that is spared, any other in-sync replica. A stopping leader takes one in maintenance as its
     ///    last choice.
     /// 4. An in-sync replica with fewer broken links, because servers forward their clients' requests to the leader.
     fn better_leader(&self, stream: &Stream, partition: &'a Partition, leader: &BrokerId) -> Option<&'a BrokerId> {
         let brokers = &self.state.brokers;
-        let is_blocked = |id| !self.broken_links.is_empty() && self.state.would_be_blocked(stream, partition, id);
+        let lacks_followers = |id| !self.broken_links.is_empty() && self.state.lacks_followers(stream, partition, id);
         let others =
-            || partition.replicas.iter().filter(|id| *id != leader && brokers.is_serving(id) && !is_blocked(id));
-        if is_blocked(leader) {
+            || partition.replicas.iter().filter(|id| *id != leader && brokers.is_serving(id) && !lacks_followers(id));
+        if lacks_followers(leader) {
             return self.best_of(others().filter(|id| partition.isr.contains(id) || partition.eligible.contains(id)));
         }
 
@@ -194,6 +202,15 @@ mod tests {
         cluster.report_unreachable("1", &[]);
         assert_eq!(settle(&mut cluster), 1);
         cluster.check("s", "1: 1 2 3 / 1 2 3");
+    }
+
+    #[test]
+    fn a_leader_that_may_commit_alone_still_gives_way_to_two_that_reach_each_other() {
+        let mut cluster = Cluster::with_links(3);
+        cluster.create_committing_alone("s", 3);
+        cluster.report_unreachable("1", &["2", "3"]);
+        assert_eq!(settle(&mut cluster), 1);
+        cluster.check("s", "2: 1 2 3 / 2 3");
     }
 
     #[test]

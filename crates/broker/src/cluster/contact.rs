@@ -1,16 +1,21 @@
 //! What this server knows about its contact with the others. `follow/network_watch` keeps it up to date.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use liftbridge_types::BrokerId;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+/// A link gets another number whenever it opens. So a look at it shows an interruption that is over already.
+pub(crate) type LinkNumber = u64;
+
 /// This server's contact with the others.
 #[derive(Debug, Default)]
 pub(crate) struct Contact {
     /// The servers with which messages get through in both directions.
-    linked: Mutex<BTreeSet<BrokerId>>,
+    links: Mutex<BTreeMap<BrokerId, LinkNumber>>,
+    opened_count: AtomicU64,
     /// The servers that were fenced a moment ago, or again and again.
     pub(crate) unsteady: Mutex<BTreeSet<BrokerId>>,
     is_lost: watch::Sender<bool>,
@@ -18,16 +23,17 @@ pub(crate) struct Contact {
 
 impl Contact {
     pub(crate) fn on_link(&self, peer: &BrokerId, is_up: bool) {
-        let mut linked = self.linked.lock();
+        let mut links = self.links.lock();
         if is_up {
-            linked.insert(peer.clone());
+            links.insert(peer.clone(), self.opened_count.fetch_add(1, Ordering::Relaxed));
         } else {
-            linked.remove(peer);
+            links.remove(peer);
         }
     }
 
-    pub(crate) fn linked(&self) -> BTreeSet<BrokerId> {
-        self.linked.lock().clone()
+    /// `None` unless messages get through in both directions.
+    pub(crate) fn link_to(&self, peer: &BrokerId) -> Option<LinkNumber> {
+        self.links.lock().get(peer).copied()
     }
 
     /// Whether this server has lost its cluster, so that its clients should use other servers.

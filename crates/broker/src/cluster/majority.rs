@@ -26,10 +26,10 @@ impl ClusterMember {
         if !self.contact.is_lost() {
             return Ok(());
         }
-        let linked = self.contact.linked();
         let state = self.metadata.state();
         let brokers = state.brokers();
-        let is_missed = |id: &&BrokerId| **id != self.id && !(linked.contains(*id) && brokers.are_linked(&self.id, id));
+        let works = |id: &BrokerId| self.contact.link_to(id).is_some() && brokers.are_linked(&self.id, id);
+        let is_missed = |id: &&BrokerId| **id != self.id && !works(id);
         let missed = Vec::from_iter(brokers.iter().map(|(id, _)| id).filter(is_missed).map(BrokerId::as_str));
         Err(if missed.is_empty() {
             "this server has lost its cluster: no controller answers".to_owned()

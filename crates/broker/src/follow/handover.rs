@@ -172,7 +172,7 @@ impl LeadershipCalls<'_> {
             let moves_anyway = number == WAVES.len() && member.must_hand_over_unsettled();
             // The same holds for a leader without its followers, so it does not even wait.
             let is_ready = |(partition, is_settled): (&Arc<LocalPartition>, bool)| {
-                is_settled || moves_anyway || self.is_blocked_by_links(partition)
+                is_settled || moves_anyway || self.waits_for_broken_link(partition)
             };
             let chosen = Vec::from_iter(held.partitions.iter().zip(settled).map(is_ready));
             let ready = held.split_off(chosen.into_iter());
@@ -185,11 +185,13 @@ impl LeadershipCalls<'_> {
         Ok(stuck)
     }
 
-    fn is_blocked_by_links(self, partition: &LocalPartition) -> bool {
+    fn waits_for_broken_link(self, partition: &LocalPartition) -> bool {
         let route = partition.route();
         let state = self.node.member.metadata.state();
         let Some(stream) = state.streams().get(route.stream.as_str()) else { return false };
-        stream.partition(route.partition).is_some_and(|agreed| state.is_blocked_by_links(stream, agreed))
+        let Some(agreed) = stream.partition(route.partition) else { return false };
+        let is_reached = |id| state.brokers().are_linked(&self.node.member.id, id);
+        state.is_blocked_by_links(stream, agreed) || !agreed.isr.iter().all(is_reached)
     }
 
     fn partition_of(self, MoveLeader { partition: name, .. }: &MoveLeader) -> Option<Arc<LocalPartition>> {

@@ -129,6 +129,11 @@ async fn ask_server(member: &ClusterMember, server: &BrokerId, heartbeat: Heartb
     if *server == member.id {
         return answered(|reply| member.metadata.heartbeat(heartbeat, reply)).await;
     }
+    if member.contact.link_to(server).is_none() {
+        // If only this direction works, the controller would answer. But no metadata would arrive here, and a server
+        // without a vote would keep its leaderships for ever.
+        return HeartbeatAnswer::NotController;
+    }
     member.peers.ask(server, heartbeat).await.unwrap_or_else(|error| {
         tracing::debug!(%error, "no answer to a heartbeat");
         HeartbeatAnswer::NotController

@@ -9,7 +9,7 @@ use liftbridge_metadata_raft::{BrokerLife, ClusterState, Command, NETWORK_LEVEL,
 use liftbridge_types::{BrokerId, BrokerIncarnation};
 use tokio::task::JoinHandle;
 
-use crate::cluster::ClusterMember;
+use crate::cluster::{ClusterMember, LinkNumber};
 use crate::node::Node;
 use crate::rules::Outages;
 
@@ -25,6 +25,8 @@ const CUT_OFF: &str = "liftbridge_cut_off";
 struct Peer {
     incarnation: BrokerIncarnation,
     link: Outages,
+    /// The link at the last look.
+    link_number: Option<LinkNumber>,
     /// The times when it was fenced. `None` until it is unfenced for the first time.
     session: Option<Outages>,
 }
@@ -60,20 +62,21 @@ impl NetworkWatch {
     fn look(&mut self, member: &Arc<ClusterMember>) {
         self.now += LOOK_INTERVAL;
         self.cut_off_time = if member.is_cut_off() { self.cut_off_time + LOOK_INTERVAL } else { Duration::ZERO };
-        let linked = member.contact.linked();
         let state = member.metadata.state();
-        self.note_peers(&state, &member.id, &linked);
+        self.note_peers(&state, member);
         let unreachable = self.in_doubt(|peer| Some(&peer.link));
         let is_reported = state.brokers().get(&member.id).is_none_or(|own| own.unreachable == unreachable);
         let must_report = !is_reported && state.feature_level() >= NETWORK_LEVEL;
         let is_worst_linked = state.brokers().is_worst_linked(&member.id);
+        // Until it is unfenced, the reports about its links do not count. Its clients would come back too early.
+        let is_returning = member.contact.is_lost() && !state.brokers().is_serving(&member.id);
         drop(state);
 
         *member.contact.unsteady.lock() = self.in_doubt(|peer| peer.session.as_ref());
         if must_report && member.sends_heartbeats() && self.reporting.as_ref().is_none_or(JoinHandle::is_finished) {
             self.reporting = Some(tokio::spawn(report(Arc::clone(member), self.lives_of(unreachable))));
         }
-        let is_lost = self.cut_off_time >= CUT_OFF_TIME_MAX || is_worst_linked;
+        let is_lost = self.cut_off_time >= CUT_OFF_TIME_MAX || is_worst_linked || is_returning;
         if member.contact.set_lost(is_lost) {
             match member.check_contact() {
                 Err(reason) => tracing::warn!(reason, "clients are sent to other servers"),
@@ -83,16 +86,20 @@ impl NetworkWatch {
     }
 
     /// A server that stops closes its links on purpose, and one that has restarted begins without outages.
-    fn note_peers(&mut self, state: &ClusterState, own: &BrokerId, linked: &BTreeSet<BrokerId>) {
+    fn note_peers(&mut self, state: &ClusterState, member: &ClusterMember) {
         let mut before = std::mem::take(&mut self.peers);
-        for (id, broker) in state.brokers().iter().filter(|(id, broker)| *id != own && !broker.is_stopping) {
+        for (id, broker) in state.brokers().iter().filter(|(id, broker)| **id != member.id && !broker.is_stopping) {
             let known = before.remove(id).filter(|peer| peer.incarnation == broker.incarnation);
             let mut peer = known.unwrap_or_else(|| Peer {
                 incarnation: broker.incarnation,
                 link: Outages::new(self.session_timeout, LINK_OUTAGE_MIN),
+                link_number: None,
                 session: None,
             });
-            peer.link.note(self.now, linked.contains(id));
+            let link_number = member.contact.link_to(id);
+            let was_made_again = peer.link_number.is_some() && peer.link_number != link_number;
+            peer.link.note(self.now, link_number.is_some() && !was_made_again);
+            peer.link_number = link_number;
             match &mut peer.session {
                 Some(session) => session.note(self.now, !broker.fenced),
                 None if broker.fenced => {}

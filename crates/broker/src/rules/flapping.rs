@@ -3,12 +3,18 @@
 //! Example, with a session timeout of 2 s: a link breaks, and works again. After 2 s it counts as working. If it breaks
 //! again within a minute, it has to work for 8 s, then for 16 s, and from then on for 32 s.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// How many session timeouts it has to work after its first outage, its second, and so on.
 const PROBATIONS: [u32; 4] = [1, 4, 8, 16];
 /// After working for this many session timeouts, its outages are forgotten.
 const MEMORY: u32 = 30;
+/// So many short interruptions in a row are an outage too. A link may pass each handshake and then swallow its bytes, so
+/// that it is closed and made again every 4 s.
+const SERIES_MIN: u32 = 3;
+/// The times between two interruptions of a series. Closer ones are the two directions of one link.
+const SERIES_GAPS: RangeInclusive<Duration> = Duration::from_secs(3)..=Duration::from_secs(10);
 
 /// The outages of one link or server. All times are those of one clock that never goes back.
 #[derive(Clone, Debug)]
@@ -18,6 +24,14 @@ pub(crate) struct Outages {
     outage_min: Duration,
     count: usize,
     state: State,
+    series: Option<Series>,
+}
+
+/// The latest interruptions.
+#[derive(Clone, Copy, Debug)]
+struct Series {
+    count: u32,
+    last: Duration,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -35,10 +49,13 @@ enum State {
 
 impl Outages {
     pub(crate) fn new(session_timeout: Duration, outage_min: Duration) -> Self {
-        Self { session_timeout, outage_min, count: 0, state: State::Up { since: Duration::ZERO } }
+        Self { session_timeout, outage_min, count: 0, state: State::Up { since: Duration::ZERO }, series: None }
     }
 
     pub(crate) fn note(&mut self, now: Duration, is_up: bool) {
+        if !is_up && matches!(self.state, State::Up { .. }) {
+            self.note_interruption(now);
+        }
         self.state = match (self.state, is_up) {
             (State::Up { since } | State::Interrupted { up_since: since, .. }, true) => State::Up { since },
             (State::Down, true) => State::Up { since: now },
@@ -46,11 +63,19 @@ impl Outages {
             (state, false) => state,
         };
         if let State::Interrupted { since, up_since } = self.state
-            && now.saturating_sub(since) >= self.outage_min
+            && (now.saturating_sub(since) >= self.outage_min || self.series.is_some_and(|it| it.count >= SERIES_MIN))
         {
             let is_relapse = since.saturating_sub(up_since) < self.session_timeout.saturating_mul(MEMORY);
             self.count = if is_relapse { PROBATIONS.len().min(self.count + 1) } else { 1 };
             self.state = State::Down;
+        }
+    }
+
+    fn note_interruption(&mut self, now: Duration) {
+        let gap = |series: &Series| now.saturating_sub(series.last);
+        let before = self.series.filter(|series| gap(series) <= *SERIES_GAPS.end());
+        if before.is_none_or(|series| SERIES_GAPS.contains(&gap(&series))) {
+            self.series = Some(Series { count: before.map_or(1, |series| series.count.saturating_add(1)), last: now });
         }
     }
 
@@ -88,6 +113,12 @@ mod tests {
     #[test]
     fn a_link_that_comes_and_goes_stays_in_doubt() {
         assert_eq!(doubts("xx---xx---xx---xx-----------------"), "-??---???????????????????????????-");
+    }
+
+    #[test]
+    fn a_link_that_is_made_again_every_few_seconds_has_an_outage() {
+        assert_eq!(doubts("x---x---x---x---x---"), "--------??--????????");
+        assert_eq!(doubts("x-x-----------x-x---"), "-".repeat(20));
     }
 
     #[test]

@@ -30,7 +30,8 @@ pub(super) async fn metadata(client: &Client, request: Request, version: i16) ->
         None => client.listed_topics().unwrap_or_default().into_iter().map(Ok).collect(),
         Some(topics) => find_all(client, topics, request.allow_auto_topic_creation).await,
     };
-    if found.iter().any(Result::is_err) {
+    // A client that names no topic looks for the controller.
+    if found.is_empty() || found.iter().any(Result::is_err) {
         client.send_away_if_cut_off();
     }
     let nodes = client.nodes();
@@ -136,6 +137,7 @@ pub(super) async fn describe_cluster(
             ..Default::default()
         };
     }
+    client.send_away_if_cut_off();
     let nodes = client.nodes();
     let broker = |node: &KafkaNode| {
         let HostPort { host, port } = node.addresses.get(nodes.listener)?.clone();

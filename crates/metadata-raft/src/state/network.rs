@@ -56,16 +56,24 @@ impl Brokers {
 impl ClusterState {
     /// Whether the leader reaches too few replicas to commit, although enough of them send heartbeats.
     pub fn is_blocked_by_links(&self, stream: &Stream, partition: &Partition) -> bool {
-        partition.leader.as_ref().is_some_and(|leader| self.would_be_blocked(stream, partition, leader))
+        let Some(leader) = &partition.leader else { return false };
+        self.links_leave_fewer_than(self.minimum_under(stream, partition, leader), partition, leader)
     }
 
-    /// The same if `leader` were the leader.
-    pub(crate) fn would_be_blocked(&self, stream: &Stream, partition: &Partition, leader: &BrokerId) -> bool {
-        let Some(broker) = self.brokers.get(leader) else { return false };
-        let minimum = partition.minimum_in_sync(stream.overrides.min_isr.or(self.brokers.in_sync_min_under(broker)));
+    /// Whether broken links would keep this replica from committing as the leader, or leave it with the only copy.
+    pub(crate) fn lacks_followers(&self, stream: &Stream, partition: &Partition, leader: &BrokerId) -> bool {
+        self.links_leave_fewer_than(self.minimum_under(stream, partition, leader).max(2), partition, leader)
+    }
+
+    fn minimum_under(&self, stream: &Stream, partition: &Partition, leader: &BrokerId) -> usize {
+        let by_default = self.brokers.get(leader).and_then(|leader| self.brokers.in_sync_min_under(leader));
+        partition.minimum_in_sync(stream.overrides.min_isr.or(by_default))
+    }
+
+    fn links_leave_fewer_than(&self, count: usize, partition: &Partition, leader: &BrokerId) -> bool {
         let serving = || partition.replicas.iter().filter(|id| self.brokers.is_serving(id));
         let reached_count = serving().filter(|id| self.brokers.are_linked(leader, id)).count();
-        reached_count < minimum && serving().count() >= minimum
+        reached_count < count && serving().count() >= count
     }
 }
 

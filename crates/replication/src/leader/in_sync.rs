@@ -127,10 +127,11 @@ impl Leader {
     }
 
     /// Removes all followers behind broken links, or none. A leader that needs one of them is about to give way, and
-    /// its successor needs them in sync.
+    /// its successor needs them in sync. So is one that would have the only copy, if there are two others.
     fn leave_out_unreachable(&self, wanted: &mut Vec<BrokerLife>, minimum: usize) {
         let is_reached = |life: &BrokerLife| self.impairments.get(&life.id) != Some(&Impairment::Unreachable);
-        if wanted.iter().filter(|life| is_reached(life)).count() >= minimum {
+        let needed = if wanted.len() > 2 { minimum.max(2) } else { minimum };
+        if wanted.iter().filter(|life| is_reached(life)).count() >= needed {
             wanted.retain(is_reached);
         }
     }

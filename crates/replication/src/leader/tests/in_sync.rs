@@ -268,7 +268,7 @@ fn a_follower_behind_a_broken_link_leaves_at_once_if_the_others_suffice() {
     assert_eq!(impair(&mut three(2), &[("c", Unreachable)]), ["a/1 b/1"]);
     assert_eq!(impair(&mut three(2), &[("b", SlowDisk), ("c", Unreachable)]), ["a/1 b/1"]);
     assert_eq!(impair(&mut three(2), &[("b", Unreachable), ("c", Unreachable)]), [""; 0], "a successor needs both");
-    assert_eq!(impair(&mut three(1), &[("b", Unreachable), ("c", Unreachable)]), ["a/1"]);
+    assert_eq!(impair(&mut three(1), &[("b", Unreachable), ("c", Unreachable)]), [""; 0], "whatever the minimum is");
 }
 
 #[test]

@@ -23,7 +23,7 @@ use self::passes::EarlierPasses;
 use self::runner::{Priority, Runner};
 use self::selection::Selection;
 use self::step::Tier;
-use self::steps::{BACKGROUND, PREPARATION, README, STAGES};
+use self::steps::{ALONE, BACKGROUND, PREPARATION, STAGES};
 use crate::workspace::Failure;
 
 /// The options of `cargo xtask ci`.
@@ -92,7 +92,7 @@ pub(crate) fn run(arguments: &CiArguments) -> Result<(), Failure> {
     let earlier_passes = if arguments.resume { EarlierPasses::Count } else { EarlierPasses::DoNotCount };
     let runner = Runner::new(selection, earlier_passes)?;
     runner.side_by_side(PREPARATION, Priority::Normal);
-    runner.side_by_side(README, Priority::Normal);
+    runner.side_by_side(ALONE, Priority::Normal);
     std::thread::scope(|scope| {
         scope.spawn(|| runner.side_by_side(BACKGROUND, Priority::Lowest));
         STAGES.iter().for_each(|lanes| runner.side_by_side(lanes, Priority::Normal));

@@ -76,6 +76,16 @@ pub(super) const OPERATIONS: Paths = &[
     "conformance/operations/",
 ];
 pub(super) const POWERCUT: Paths = &["conformance/powercut/"];
+pub(super) const NETWORK: Paths = &[
+    "crates/broker/",
+    "crates/client/",
+    "crates/metadata-raft/",
+    "crates/peer/",
+    "crates/replication/",
+    "conformance/go/steady/",
+    "conformance/network/",
+    "docs/failures.md",
+];
 pub(super) const GO_CLIENTS: Paths = &[
     "crates/server-api/",
     "crates/nats/",
@@ -139,6 +149,7 @@ pub(super) const PYTHON_SUITES: Paths = &[
     "conformance/kafka/",
     "conformance/manual/",
     "conformance/mqtt/",
+    "conformance/network/",
     "conformance/operations/",
     "conformance/powercut/",
     "conformance/readme/",

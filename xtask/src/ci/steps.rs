@@ -8,9 +8,9 @@ use std::process::Command;
 
 use super::paths::{
     ALL_LISTENERS, ARCHIVE, CLUSTER_TEST, DOCS, FOR_CONTRIBUTORS, FUZZ_AND_BENCHES, GO_CLIENTS, HTTP, HTTP_SUITE,
-    KAFKA, KAFKA_SUITE, LIBRARIES, MANUAL, MANUAL_SUITES, MQTT, MQTT_SUITE, OPERATIONS, OPERATIONS_SUITE, PACKAGING,
-    PLATFORMS, POWERCUT, PYTEST, PYTHON_SUITES, Paths, README_COMMANDS, RUST_TESTS, SECURITY, SIMULATOR, SLOW_TESTS,
-    STATE_MACHINES, STORAGE,
+    KAFKA, KAFKA_SUITE, LIBRARIES, MANUAL, MANUAL_SUITES, MQTT, MQTT_SUITE, NETWORK, OPERATIONS, OPERATIONS_SUITE,
+    PACKAGING, PLATFORMS, POWERCUT, PYTEST, PYTHON_SUITES, Paths, README_COMMANDS, RUST_TESTS, SECURITY, SIMULATOR,
+    SLOW_TESTS, STATE_MACHINES, STORAGE,
 };
 use super::step::{Lane, Step};
 use crate::conformance::{http, kafka, manual, mqtt, operations, pytest, readme, security};
@@ -30,6 +30,8 @@ const UNREAD_BY_RUST_PROGRAMS: &[Paths] = &[DOCS, FOR_CONTRIBUTORS, PYTHON_SUITE
 const UNREAD_BY_MANUAL_SUITES: &[Paths] = &[FOR_CONTRIBUTORS, RUST_TESTS, HTTP_SUITE, MQTT_SUITE, OPERATIONS_SUITE];
 const UNREAD_BY_POWERCUT: &[Paths] =
     &[DOCS, FOR_CONTRIBUTORS, RUST_TESTS, HTTP_SUITE, KAFKA_SUITE, MANUAL_SUITES, MQTT_SUITE, OPERATIONS_SUITE];
+const UNREAD_BY_NETWORK: &[Paths] =
+    &[FOR_CONTRIBUTORS, RUST_TESTS, HTTP_SUITE, KAFKA_SUITE, MANUAL_SUITES, MQTT_SUITE, OPERATIONS_SUITE];
 
 /// All other steps need these. Downloads overlap with the build.
 pub(super) const PREPARATION: &[Lane] = &[
@@ -46,14 +48,19 @@ pub(super) const PREPARATION: &[Lane] = &[
     &[Step::full("libraries", &[], || done(pytest::install_for_all())).needing(&["mvn"])],
 ];
 
-/// These need the server's usual ports, and the README's commands need cargo's lock. So they run before all others.
-pub(super) const README: &[Lane] = &[&[
+/// Nothing runs beside these steps.
+pub(super) const ALONE: &[Lane] = &[&[
+    // These two need the server's usual ports, and the README's commands need cargo's lock.
     Step::full("conformance-readme", &[README_COMMANDS], || done(readme::run(&Default::default())))
         .needing(&["kcat"])
         .never_reading(UNREAD_BY_MANUAL_SUITES),
     Step::full("conformance-manual", &[MANUAL], || done(manual::run(&Default::default())))
         .needing(&["kcat", "mosquitto_pub", "mvn"])
         .never_reading(UNREAD_BY_MANUAL_SUITES),
+    // It measures how long clients wait, which other load on the processors would lengthen.
+    Step::full("conformance-network", &[ALL_LISTENERS, NETWORK, PYTEST], || done(pytest::run("network")))
+        .needing(&["mvn"])
+        .never_reading(UNREAD_BY_NETWORK),
 ]];
 
 /// The steps that may be delayed. Those that need cargo's lock for the dev profile share a lane.
@@ -176,7 +183,7 @@ pub(super) const STAGES: &[&[Lane]] = &[
 ];
 
 pub(super) fn all() -> impl Iterator<Item = &'static Step> {
-    [PREPARATION, README, BACKGROUND].into_iter().chain(STAGES.iter().copied()).flatten().copied().flatten()
+    [PREPARATION, ALONE, BACKGROUND].into_iter().chain(STAGES.iter().copied()).flatten().copied().flatten()
 }
 
 pub(super) fn named(name: &str) -> Result<&'static Step, Failure> {

@@ -7,7 +7,8 @@ use super::libraries::{Installer, install, install_for_java, install_for_node, i
 use crate::workspace::{Failure, build_programs, root, run as run_command, target_directory};
 
 /// The folders of the suites.
-const SUITES: [&str; 8] = ["readme", "manual", "http", "security", "mqtt", "operations", "kafka", "powercut"];
+const SUITES: [&str; 9] =
+    ["readme", "manual", "http", "security", "mqtt", "operations", "kafka", "powercut", "network"];
 
 /// A kind of libraries: the file that lists them in a suite, and the folder that gets them.
 struct Libraries {

@@ -115,7 +115,7 @@ async fn readiness(state: &HttpState, catch_up: Option<Duration>) -> Result<(), 
     }
     let broker = state.backend.get().ok_or("the broker is starting")?;
     broker.ready()?;
-    broker.check_disk()?;
+    broker.check_fitness()?;
     catch_up.map_or(Ok(()), |time_max| state.catch_up.check(Instant::now(), time_max, || broker.replicas_catching_up()))
 }
 

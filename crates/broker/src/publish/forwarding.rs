@@ -56,6 +56,11 @@ impl PublishCalls<'_> {
             return reply.answer(Err(PublishError::NotLeader));
         }
         let reply = if under.is_none() { self.naming_the_missing(reply) } else { reply };
+        // No news of another leader will come in time, and the publisher can try another server meanwhile.
+        let is_reached = |leader| self.node.member.contact.link_to(&leader).is_some();
+        if self.broker.is_out_of_touch() && !partition.leadership().0.is_some_and(is_reached) {
+            return reply.answer(Err(PublishError::NotLeader));
+        }
         let end =
             self.broker.end_of(if matches!(self.broker.timeout, CallTimeout::Unset) { TIMEOUT } else { TIMEOUT_MAX });
         let held = QueuedMessage { request, reply, permit, under, end };

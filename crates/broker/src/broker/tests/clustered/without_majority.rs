@@ -114,6 +114,26 @@ async fn a_broker_that_is_left_alone_says_who_is_missing_before_its_caller_gives
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_has_lost_its_cluster_is_unfit_and_refuses_at_once_until_it_is_back() {
+    let cluster = Cluster::of(3).await;
+    cluster.create_on_all("orders").await;
+    cluster.until("all are in sync", |broker| in_sync(broker, "orders") == 3).await;
+    let led_by = cluster.leader(&cluster.brokers[0], "orders").unwrap();
+    let broker = cluster.brokers.iter().find(|broker| *broker.id() == led_by).unwrap();
+    cluster.network.cut_off(&led_by);
+    tokio::time::timeout(TIMEOUT, broker.until_clients_must_leave()).await.expect("it loses its cluster");
+
+    assert!(broker.check_fitness().unwrap_err().contains("no working link to"));
+    assert!(!broker.names_as_leader(&broker.agreed("orders").unwrap().partitions[0]));
+    let refused = tokio::time::timeout(Duration::from_secs(4), publish(broker, to("orders", 0, "x"))).await;
+    assert!(matches!(refused, Ok(Err(PublishError::NoMajority(_)))), "{refused:?}");
+
+    cluster.network.let_back(&led_by);
+    tokio::time::timeout(TIMEOUT, broker.until_cluster_is_found()).await.expect("it is back");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_controller_clients_are_told_of_the_brokers_that_are_linked() {
     let cluster = Cluster::of(5).await;
     let everywhere = |expected: Vec<BrokerId>| {

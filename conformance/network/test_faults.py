@@ -36,8 +36,6 @@ def test_clients_ride_out_each_fault_and_lose_nothing(request, tmp_path, watched
             print(f"{fault.name}: {outcome.summary()}; {outcome.health.reasons}; leaders: {outcome.leaders}")
             request.node.user_properties.append((fault.name, outcome.summary()))
             violations += [f"{fault.name}: {violation}" for violation in outcome.violations()]
-    if violations:
-        pytest.fail("\n".join(violations), pytrace=False)
 
     assert set(clients.end_admin_publishers()) == {0}
     acknowledged = {client.stream: set() for client in clients.all}
@@ -53,3 +51,6 @@ def test_clients_ride_out_each_fault_and_lose_nothing(request, tmp_path, watched
         if reader.role is Role.READER:
             wait_until(lambda it=reader: acknowledged[it.stream] <= it.values, f"all messages at {reader.name}")
     request.node.user_properties.append(("acknowledged, stored and read", sum(map(len, acknowledged.values()))))
+    # This comes last, so that a slow client does not hide a lost message.
+    if violations:
+        pytest.fail("\n".join(violations), pytrace=False)

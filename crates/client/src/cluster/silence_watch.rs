@@ -29,6 +29,8 @@ use crate::limits::Limits;
 const PROBE_INTERVAL: Duration = Duration::from_secs(4);
 /// How long the broker has to send anything after a probe.
 const ANSWER_TIME: Duration = Duration::from_secs(8);
+/// A timer that is this late shows that the process was stopped. The probe may not have left, or its answer is unread.
+const LATENESS_MAX: Duration = Duration::from_secs(1);
 /// The time of one byte on the slowest supported link, which has 32 kbit/s.
 const BYTE_TIME: Duration = Duration::from_micros(250);
 const HEALTH_CHECK_PATH: &str = "/grpc.health.v1.Health/Check";
@@ -112,7 +114,7 @@ impl<S> SilenceWatch<S> {
 
     fn on_timer(&mut self) {
         let now = Instant::now();
-        if self.phase == Phase::Probing {
+        if self.phase == Phase::Probing && now < self.timer.deadline() + LATENESS_MAX {
             self.phase = Phase::Dead;
             let address = self.settings.address.to_string();
             let error = CallError::timed_out(&address, "the connection has stopped answering");
@@ -127,6 +129,7 @@ impl<S> SilenceWatch<S> {
             self.timer.as_mut().reset(self.delivered_at.max(now + ANSWER_TIME));
         } else {
             // Without a probe, silence means nothing.
+            self.phase = Phase::Listening;
             self.timer.as_mut().reset(now + PROBE_INTERVAL);
         }
     }
@@ -247,5 +250,15 @@ mod tests {
         }
         tokio::time::advance(Duration::from_secs(600)).await;
         assert!(tokio::time::timeout(Duration::from_secs(7), watch.read_u8()).await.is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_was_stopped_during_a_probe_probes_again() {
+        let (mut watch, _broker, _channel) = connection();
+        assert!(tokio::time::timeout(Duration::from_secs(5), watch.read_u8()).await.is_err());
+        tokio::time::advance(Duration::from_secs(600)).await;
+        let resumed = Instant::now();
+        assert_eq!(watch.read_u8().await.unwrap_err().kind(), io::ErrorKind::TimedOut);
+        assert_eq!(resumed.elapsed().as_secs(), ANSWER_TIME.as_secs());
     }
 }

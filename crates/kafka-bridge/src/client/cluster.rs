@@ -67,6 +67,16 @@ impl Cluster {
     /// # Errors
     /// When there is no response. The codes in a response are for the caller to check.
     pub async fn call<C: Call>(&self, broker: &HostPort, request: &C) -> Result<C::Response, Trouble> {
+        let is_slow = self.slow_until.lock().get(&broker.to_string()).is_some_and(|until| Instant::now() < *until);
+        self.call_unless_silent(broker, request, if is_slow { CALL_TIME_MAX } else { SILENCE_MAX }).await
+    }
+
+    async fn call_unless_silent<C: Call>(
+        &self,
+        broker: &HostPort,
+        request: &C,
+        silence_max: Duration,
+    ) -> Result<C::Response, Trouble> {
         let name = broker.to_string();
         let kept = self.idle.lock().get_mut(&name).and_then(|idle| {
             idle.retain(|(_, since)| since.elapsed() < IDLE_TIME_MAX);
@@ -78,9 +88,7 @@ impl Cluster {
                 None => Box::pin(self.connect(broker)).await?,
             };
             let began = Instant::now();
-            let is_slow = self.slow_until.lock().get(&name).is_some_and(|until| began < *until);
-            let response =
-                connection.call_unless_silent(request, if is_slow { CALL_TIME_MAX } else { SILENCE_MAX }).await;
+            let response = connection.call_unless_silent(request, silence_max).await;
             // A slow link or a slow replica looks like a dead connection. So the next tries get more time.
             if began.elapsed() > SILENCE_MAX / 2 {
                 self.note_slow(broker);
@@ -161,7 +169,9 @@ impl Cluster {
     pub(crate) async fn call_controller<C: Call>(&self, request: &C) -> Result<C::Response, Trouble> {
         let id = self.metadata(Some(&[])).await?.controller_id;
         let controller = self.brokers.lock().get(&id).cloned();
-        self.call(&controller.ok_or_else(|| Trouble::passing("the cluster has no controller"))?, request).await
+        let controller = controller.ok_or_else(|| Trouble::passing("the cluster has no controller"))?;
+        // A controller says nothing while it creates many partitions, and the request allows it that time.
+        self.call_unless_silent(&controller, request, CALL_TIME_MAX).await
     }
 
     /// The address of the coordinator of a group.

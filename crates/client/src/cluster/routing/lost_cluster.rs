@@ -209,11 +209,18 @@ impl Router {
         loop {
             tokio::time::sleep(FINDING_AGE_MAX).await;
             let Ok(Some(known)) = self.refresh(&stream).await else { continue };
-            match self.cache.leader_in(&known, partition) {
-                Ok(leader) if !self.insists() && leader != lost => return,
-                // The broker has its cluster again, and ends its subscriptions itself when it is replaced.
-                Ok(_) if !self.insists() => std::future::pending().await,
-                _ => {}
+            let Ok(leader) = self.cache.leader_in(&known, partition) else { continue };
+            if self.insists() {
+                continue;
+            }
+            if leader != lost {
+                return;
+            }
+            // A new majority names the old leader until it has fenced it. So only the broker itself can tell that it
+            // has its cluster again. From then on it ends its subscriptions when it is replaced.
+            let answer = self.ask_for_sign(&lost, SIGN_TIMEOUT).await;
+            if answer.outcome.is_ok() && !answer.has_lost_cluster {
+                std::future::pending::<()>().await;
             }
         }
     }

@@ -49,7 +49,7 @@ impl MqttCalls<'_> {
         streams: &TopicStreams,
         mut open: OpenSession,
     ) -> Result<OpenedSession, MqttError> {
-        if self.node.member.is_cut_off() {
+        if self.lacks_contact() {
             return Err(MqttError::unavailable("this server has no contact with its cluster"));
         }
         with_retries(|| self.make_tables()).await?;
@@ -82,6 +82,11 @@ impl MqttCalls<'_> {
             }
         }
         Err(MqttError::unavailable("other clients keep connecting with this client id"))
+    }
+
+    /// Whether this server may be unable to reach the servers that keep the sessions.
+    pub(super) fn lacks_contact(self) -> bool {
+        self.node.member.is_cut_off() || self.broker.has_lost_cluster()
     }
 
     /// If the server of the connection does not hear this, it finds out with its next save or round of upkeep.

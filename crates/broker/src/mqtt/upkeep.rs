@@ -44,7 +44,7 @@ pub(crate) async fn maintain_sessions(node: Weak<Node>) {
             continue;
         }
         // The others will publish the wills of these clients. So the clients must connect again, and say "online".
-        if broker.node.member.is_cut_off() {
+        if broker.mqtt().lacks_contact() {
             broker.node.mqtt_connections.evict_all(Eviction::CutOff);
         }
         for partition in (0..MQTT_SESSIONS.partitions).filter_map(PartitionId::new) {

@@ -192,6 +192,8 @@ pub struct PartitionCounts {
     pub below_minimum: usize,
     /// Partitions whose leaders reach too few replicas to commit, because links between servers are broken.
     pub blocked: usize,
+    /// Partitions whose leaders are behind a broken link for a server that keeps its clients.
+    pub out_of_reach: usize,
     /// Partitions with fewer in-sync replicas than they should have replicas.
     pub under_replicated: usize,
     /// Partitions with replicas that leave once other replicas have every record.

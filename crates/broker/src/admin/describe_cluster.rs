@@ -1,5 +1,6 @@
 //! Describes the members of the cluster and the partitions in trouble, and removes servers from the cluster.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,11 +43,13 @@ impl AdminCalls<'_> {
         let further_move_count = moves_without_leaving_replica(&state);
         // A server that is cut off would go on naming links that have long been repaired.
         let broken_links = if is_cut_off { Vec::new() } else { state.brokers().broken_links() };
+        let out_of_reach_count = out_of_reach_count(&state, &broken_links);
         let blocked_count = if broken_links.is_empty() { 0 } else { run_long_work(|| blocked_count(&state)) };
         drop(state);
         let (mut counts, mut troubled) = run_long_work(|| node.replicas.troubled(&streams));
         counts.moving += further_move_count;
         counts.blocked = blocked_count;
+        counts.out_of_reach = out_of_reach_count;
         let is_unreachable = |id: &&BrokerId| **id != node.member.id && !node.member.peers.is_linked(id);
         troubled.retain(|partition| sees(partition.stream.as_str()));
         // The sort is stable: partitions of equal rank stay ordered by stream and number.
@@ -138,6 +141,15 @@ impl LocalReplicas {
 
 fn broken_link_line(BrokenLink { one, other }: &BrokenLink) -> String {
     format!("the link between `{one}` and `{other}` is broken: check the network, and the logs of both")
+}
+
+/// The number of partitions to which some server cannot forward its clients' requests. A server that sends its clients
+/// away does not count.
+fn out_of_reach_count(state: &metadata::ClusterState, broken_links: &[BrokenLink]) -> usize {
+    let brokers = state.brokers();
+    let ways = broken_links.iter().flat_map(|BrokenLink { one, other }| [(one, other), (other, one)]);
+    let missed = BTreeSet::from_iter(ways.filter(|(from, _)| !brokers.is_worst_linked(from)).map(|(_, to)| to));
+    missed.into_iter().filter_map(|id| brokers.get(id)).map(|broker| broker.load.led as usize).sum()
 }
 
 /// The number of writable partitions whose leaders cannot commit because of broken links.

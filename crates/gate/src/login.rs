@@ -30,16 +30,18 @@ impl Shared {
     }
 
     /// Whether the user still exists, with the password of the login. LDAP and SQL are not asked.
-    fn is_current(&self, state: &AccessState, Login { identity, user_version, .. }: &Login) -> bool {
+    fn is_current(&self, state: &AccessState, login: &Login) -> bool {
+        let Login { identity, user_version, password_digest, .. } = login;
         match identity.source {
             Source::Anonymous | Source::Certificate | Source::Nats | Source::Local | Source::Oidc => true,
             Source::Agreed => state
                 .users
                 .get(&identity.name)
                 .is_some_and(|user| user.accepts_version(*user_version, self.cluster_time())),
-            Source::File | Source::Ldap | Source::Sql => {
-                self.store(identity.source).is_some_and(|store| store.is_current(&identity.name, *user_version))
-            }
+            Source::File | Source::Ldap | Source::Sql => self.store(identity.source).is_some_and(|store| {
+                store.is_current(&identity.name, *user_version)
+                    && password_digest.is_none_or(|digest| store.digest_of(&identity.name) == Some(digest))
+            }),
         }
     }
 }

@@ -30,6 +30,8 @@ pub struct Login {
     pub(crate) identity: Identity,
     /// The version of its password in its store.
     pub(crate) user_version: u64,
+    /// The digest of its verifiers in a file. Their version misses a new password that has the old salt.
+    pub(crate) password_digest: Option<u64>,
     /// The end of its token. Running calls end then, too.
     pub(crate) expires_at: Option<Timestamp>,
     /// The uptime from which a new request has its password checked again.
@@ -41,7 +43,15 @@ pub struct Login {
 
 impl Login {
     pub(crate) fn of(identity: Identity) -> Self {
-        Self { identity, user_version: 0, expires_at: None, fresh_until: None, token_id: None, remote_user: None }
+        Self {
+            identity,
+            user_version: 0,
+            password_digest: None,
+            expires_at: None,
+            fresh_until: None,
+            token_id: None,
+            remote_user: None,
+        }
     }
 
     /// Whether a new request may use it without a new check of its credentials.

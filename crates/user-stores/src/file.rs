@@ -24,8 +24,9 @@ type Users = HashMap<Arc<str>, User>;
 #[derive(Debug)]
 struct User {
     verifiers: Verifiers,
-    /// It takes a hash to compute, and running calls ask for it.
+    /// This and the digest take a hash to compute, and running calls ask for them.
     version: u64,
+    digest: u64,
     line: usize,
 }
 
@@ -49,6 +50,10 @@ impl UserStore for FileStore {
         self.users.read().get(name).is_some_and(|user| user.version == version)
     }
 
+    fn digest_of(&self, name: &str) -> Option<u64> {
+        self.users.read().get(name).map(|user| user.digest)
+    }
+
     fn reload(&self) -> Option<Result<(), StoreError>> {
         Some(read_users(&self.path).map(|users| *self.users.write() = users))
     }
@@ -70,7 +75,8 @@ fn read_users(path: &Path) -> Result<Users, StoreError> {
         let verifiers: Verifiers = verifiers.parse().map_err(|error: InvalidVerifier| {
             invalid(&format!("passwords and the hashes of `htpasswd` are not accepted; {error}"))
         })?;
-        if let Some(earlier) = users.insert(name, User { version: verifiers.version(), verifiers, line }) {
+        let user = User { version: verifiers.version(), digest: verifiers.digest(), verifiers, line };
+        if let Some(earlier) = users.insert(name, user) {
             return Err(invalid(&format!("line {} has the same name: keep one of them", earlier.line)));
         }
     }
@@ -113,6 +119,18 @@ mod tests {
         assert_eq!(store.reload(), Some(Ok(())));
         assert!(store.is_current("ada", new.version()));
         assert!(!store.is_current("ada", old.version()) && !store.is_current("bob", old.version()));
+    }
+
+    #[test]
+    fn a_new_password_with_the_old_salt_changes_the_digest() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, format!("ada:{}", verifiers(1).expose())).unwrap();
+        let store = FileStore::open(file.path()).unwrap();
+        let new = Verifiers::new(&Password::new("new").unwrap(), &[1; 16], 4096);
+        assert_ne!(store.digest_of("ada"), Some(new.digest()));
+        std::fs::write(&file, format!("ada:{}", new.expose())).unwrap();
+        assert_eq!(store.reload(), Some(Ok(())));
+        assert_eq!(store.digest_of("ada"), Some(new.digest()));
     }
 
     #[test]

@@ -16,6 +16,9 @@ const DELAY_MAX: Duration = Duration::from_secs(5);
 const NAME_FAILURES_MAX: u32 = 10;
 /// The same for the failures of an address within [`LOCKOUT`].
 const ADDRESS_FAILURES_MAX: u32 = 20;
+/// From this many failures of an address, names that have failed there are locked out already. The rest of the
+/// allowance is kept for other users, so programs that retry an unrecognized password do not use it up.
+const ADDRESS_FAILURES_FOR_RETRIES: u32 = 15;
 const LOCKOUT: Duration = Duration::from_secs(60);
 /// The failures for a name are forgotten this long after the last one.
 const MEMORY: Duration = Duration::from_secs(600);
@@ -79,8 +82,10 @@ impl Counts {
     fn is_locked_out(&self, name: &str, address: Network, now: Duration) -> bool {
         let is_over =
             |failures: Option<&Failures>, max| failures.is_some_and(|it| it.count >= max && now < it.at + LOCKOUT);
-        is_over(self.of_addresses.get(&address), ADDRESS_FAILURES_MAX)
-            || is_over(self.of_names.get(&(name.into(), address)), NAME_FAILURES_MAX)
+        let of_name = self.of_names.get(&(name.into(), address));
+        let has_failed = of_name.is_some_and(|it| now < it.at + MEMORY);
+        let address_max = if has_failed { ADDRESS_FAILURES_FOR_RETRIES } else { ADDRESS_FAILURES_MAX };
+        is_over(self.of_addresses.get(&address), address_max) || is_over(of_name, NAME_FAILURES_MAX)
     }
 
     /// Returns the delay. A login during a lockout does not prolong the lockout: otherwise one client with a wrong
@@ -138,6 +143,21 @@ mod tests {
         (0..20).for_each(|name| _ = failed.on_failure(&name.to_string(), address(1), Mistake::Guess, Duration::ZERO));
         assert!(failed.is_locked_out("ada", address(1), LOCKOUT / 2));
         assert!(!failed.is_locked_out("ada", address(1), LOCKOUT));
+    }
+
+    #[test]
+    fn retries_of_a_few_names_lock_no_other_user_out() {
+        let mut failed = FailedLogins::default();
+        for now in (0..1000).map(Duration::from_secs) {
+            // A program with the new password runs beside those with the old one.
+            if !failed.is_locked_out("ada", address(1), now) {
+                failed.on_success("ada", address(1));
+            }
+            for name in ["ada", "bob", "carl", "dora"] {
+                failed.on_failure(name, address(1), Mistake::Guess, now);
+                assert!(!failed.is_locked_out("other", address(1), now));
+            }
+        }
     }
 
     #[test]

@@ -56,6 +56,11 @@ pub trait UserStore: fmt::Debug + Send + Sync {
         true
     }
 
+    /// The [digest](Verifiers::digest) of a user's verifiers, if the store has them at hand. Must not block.
+    fn digest_of(&self, _name: &str) -> Option<u64> {
+        None
+    }
+
     /// Reads the store's file again. `None` if it has none. After an error the earlier users stay. Blocks.
     fn reload(&self) -> Option<Result<(), StoreError>> {
         None

@@ -36,6 +36,8 @@ pub struct Claims {
     pub identity: Identity,
     /// The version of its password in its store. The token ends when that changes.
     pub user_version: u64,
+    /// For a user in a file, whose version stays if its salt does: the [tag](crate::DecoyKey::tag) of its password.
+    pub password_tag: Option<u64>,
     /// The token's name in the audit log.
     pub id: String,
     /// The end of the token. It is cut to whole seconds.
@@ -49,6 +51,9 @@ struct Payload {
     by: String,
     groups: Vec<String>,
     ver: u64,
+    /// Servers of release 0.1.3 neither write nor read it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tag: Option<u64>,
     jti: String,
     exp: i64,
 }
@@ -72,6 +77,7 @@ impl SigningKey {
             by: claims.identity.source.name().to_owned(),
             groups: claims.identity.groups.to_vec(),
             ver: claims.user_version,
+            tag: claims.password_tag,
             jti: claims.id.clone(),
             exp: claims.expires_at.as_nanos() / NANOS_PER_SECOND,
         };
@@ -111,7 +117,7 @@ impl Jws<'_> {
             return Err(InvalidToken::EXPIRED);
         }
         let identity = Identity { source, name: payload.sub.into(), groups: payload.groups.into() };
-        Ok(Claims { identity, user_version: payload.ver, id: payload.jti, expires_at })
+        Ok(Claims { identity, user_version: payload.ver, password_tag: payload.tag, id: payload.jti, expires_at })
     }
 }
 
@@ -129,7 +135,7 @@ mod tests {
         let known = TokenKey { server: "a".into(), key: key.public(), lifetime: Duration::from_secs(60), until: None };
         let state = AccessState { token_keys: Arc::new(vec![known]), ..AccessState::default() };
         let identity = Identity { groups: ["staff".to_owned()].into(), ..Identity::new(Source::Ldap, "ada") };
-        let claims = Claims { identity, user_version: 7, id: "t1".to_owned(), expires_at };
+        let claims = Claims { identity, user_version: 7, password_tag: Some(8), id: "t1".to_owned(), expires_at };
         let check = |token: &str, cluster, now| Jws::split(token)?.own_claims(&state, cluster, now);
         let token = key.sign("c", &claims);
         assert_eq!(check(&token, "c", Timestamp::EPOCH), Ok(claims.clone()));

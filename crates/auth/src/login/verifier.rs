@@ -211,14 +211,24 @@ impl Verifiers {
 
     /// A number that changes with the salt. So it tells nothing about the password.
     pub fn version(&self) -> u64 {
-        let digest = ScramHash::Sha256.digest(&self.first().salt);
-        digest.iter().take(6).fold(0, |number, byte| number << 8 | u64::from(*byte))
+        number_of(&ScramHash::Sha256.digest(&self.first().salt))
+    }
+
+    /// A number that changes with the password, also if the salt stays. It lets its reader guess the password offline,
+    /// so a client may only get its [tag](DecoyKey::tag).
+    pub fn digest(&self) -> u64 {
+        number_of(&ScramHash::Sha256.digest(self.expose().as_bytes()))
     }
 
     /// The text forms with a blank between them. See [`Verifier::expose`].
     pub fn expose(&self) -> String {
         self.0.iter().map(Verifier::expose).collect::<Vec<_>>().join(" ")
     }
+}
+
+/// The first 48 bits of a hash, which every reader of JSON keeps exactly.
+fn number_of(hash: &[u8]) -> u64 {
+    hash.iter().take(6).fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
 /// What a SCRAM client needs, beside its password, to compute a proof. It is no secret.
@@ -263,6 +273,12 @@ impl FromStr for Verifiers {
 pub struct DecoyKey(pub [u8; 32]);
 
 impl DecoyKey {
+    /// Stands for a [digest](Verifiers::digest) in a token. Without this key, it tells nothing about the password.
+    pub fn tag(&self, digest: u64) -> u64 {
+        // No name has the byte 0xff, so a tag shares nothing with the salt of a decoy.
+        number_of(&ScramHash::Sha256.hmac(&self.0, &[&[0xff][..], &digest.to_be_bytes()].concat()))
+    }
+
     /// A verifier that accepts no password. A name always gets the same salt.
     pub fn verifier(&self, name: &str, hash: ScramHash, iterations: u32) -> Verifier {
         let salt = salt_for(hash, &hash.hmac(&self.0, name.as_bytes()));

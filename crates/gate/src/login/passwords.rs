@@ -181,7 +181,10 @@ impl GateSession {
                 store.find(name, password).await.map_err(|error| self.store_is_away(source, Some(name), &error))?;
             match &found {
                 Found::Unknown => continue,
-                Found::Verifiers(verifiers) => login.user_version = verifiers.version(),
+                Found::Verifiers(verifiers) => {
+                    login.user_version = verifiers.version();
+                    login.password_digest = (source == Source::File).then(|| verifiers.digest());
+                }
                 Found::Accepted { version, .. } => login.user_version = *version,
                 Found::Refused => {}
             }

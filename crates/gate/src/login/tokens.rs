@@ -49,9 +49,18 @@ impl Shared {
     }
 
     fn own_login(&self, state: &AccessState, token: &Jws<'_>, cluster_id: &str) -> Result<Login, InvalidToken> {
-        let Claims { identity, user_version, id, expires_at } = token.own_claims(state, cluster_id, now())?;
-        let login = Login { user_version, expires_at: Some(expires_at), token_id: Some(id), ..Login::of(identity) };
-        match self.is_current(state, &login) {
+        let Claims { identity, user_version, password_tag, id, expires_at } =
+            token.own_claims(state, cluster_id, now())?;
+        let password_digest = self.store(identity.source).and_then(|store| store.digest_of(&identity.name));
+        let has_same_password = password_tag.is_none() || password_tag == tag_of(state, password_digest);
+        let login = Login {
+            user_version,
+            password_digest,
+            expires_at: Some(expires_at),
+            token_id: Some(id),
+            ..Login::of(identity)
+        };
+        match has_same_password && self.is_current(state, &login) {
             true => Ok(login),
             // The version of an agreed user is an index in the metadata log.
             false if login.identity.source == Source::Agreed && user_version > state.version => {
@@ -60,6 +69,11 @@ impl Shared {
             false => Err(InvalidToken("the token's user was removed or has a new password")),
         }
     }
+}
+
+/// The cluster agrees on the decoy key together with the first key for tokens, so all servers get the same tag.
+fn tag_of(state: &AccessState, password_digest: Option<u64>) -> Option<u64> {
+    Some(state.decoy_key.as_ref()?.tag(password_digest?))
 }
 
 /// In the id of a session's token, this stands before the end of the session, in seconds since 1970.
@@ -103,7 +117,9 @@ impl GateSession {
     async fn sign(&self, login: &Login, id: String, expires_at: Timestamp) -> Result<Token, Refusal> {
         let gate = self.gate();
         gate.register_token_key().await?;
-        let claims = Claims { identity: login.identity.clone(), user_version: login.user_version, id, expires_at };
+        let password_tag = tag_of(&gate.view().state, login.password_digest);
+        let claims =
+            Claims { identity: login.identity.clone(), user_version: login.user_version, password_tag, id, expires_at };
         let text = gate.logins.signing_key.sign(&gate.broker()?.cluster_id(), &claims);
         Jws::split(&text)
             .map_err(|_| Refusal::Malformed("the user has too many groups for a token: send the password"))?;

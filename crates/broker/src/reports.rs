@@ -243,6 +243,11 @@ impl CommittedOffsets {
         position > self.high_watermark.max(self.start)
     }
 
+    /// How far the messages can reach if aborted ones count too. An aborted message has its marker behind it.
+    pub(crate) fn aborted_end_max(&self) -> Offset {
+        self.high_watermark.previous().unwrap_or_default().max(self.message_end)
+    }
+
     /// Whether no message waits for a reader at this position.
     pub(crate) fn is_end(&self, position: Offset) -> bool {
         position.max(self.start) >= self.message_end

@@ -253,7 +253,7 @@ impl ReadCalls<'_> {
     }
 
     /// The ends of a log for a reader that passes aborted messages too. No index has the newest of them, so the leader
-    /// reads it. If it cannot, each offset may have one.
+    /// reads it. If it cannot, or a newer message has arrived, each offset before the last marker may have one.
     async fn ends_with_aborted(
         self,
         stream: &Stream,
@@ -261,7 +261,7 @@ impl ReadCalls<'_> {
         log: CommittedOffsets,
         seek: Seek,
     ) -> CommittedOffsets {
-        let mut message_end = log.high_watermark;
+        let mut message_end = log.aborted_end_max();
         if seek.may_look_up(stream, partition) {
             let newest = Fetch {
                 stream: stream.name.clone(),
@@ -306,5 +306,16 @@ mod tests {
             CommittedOffsets { message_end: Offset::new(5), high_watermark: Offset::new(7), ..Default::default() };
         let ends = [None, Some(3), Some(7), Some(8)].map(|current| end_for(&log, current.map(Offset::new)).get());
         assert_eq!(ends, [5, 5, 7, 5]);
+    }
+
+    #[test]
+    fn emptying_spares_the_last_marker_even_if_the_newest_message_cannot_be_read() {
+        let starts = [5, 6, 9].map(|end| {
+            let high_watermark = Offset::new(end);
+            let log = CommittedOffsets { message_end: Offset::new(5), high_watermark, ..Default::default() };
+            let ends = CommittedOffsets { message_end: log.aborted_end_max(), ..log };
+            ReaderKind::LogStart.target(LogPosition::End, high_watermark, &ends, None).get()
+        });
+        assert_eq!(starts, [5, 5, 8]);
     }
 }

@@ -9,14 +9,13 @@ use liftbridge_audit::AuditLog;
 use liftbridge_auth::{AccessMode, UserStore};
 use liftbridge_broker::Broker;
 use liftbridge_gate::{Gate, GateConfig};
+use liftbridge_http::counts_as_loopback;
 use liftbridge_policy_file::{PolicyFile, PolicyFileError, PolicyPaths};
 use liftbridge_user_stores::Stores;
 use tokio::task::{JoinSet, block_in_place};
 use tracing::{info, warn};
 
 use super::start_error::StartError;
-use liftbridge_http::counts_as_loopback;
-
 use crate::config::{Config, is_loopback};
 
 /// The folder of the metadata in the data directory.

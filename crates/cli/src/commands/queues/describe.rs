@@ -168,18 +168,21 @@ impl PartitionView {
         let has_pending = self.given + self.waiting + self.leaving > 0;
         let open_for =
             if has_pending { readable_duration(Duration::from_secs(self.open_for_seconds)) } else { "-".to_owned() };
+        // Only the leader knows what the workers have. An unknown backlog with another cause comes with a trouble.
+        let is_leader_silent = self.backlog.is_none() && self.trouble.is_none();
+        let of_leader = |figure: String| if is_leader_silent { "?".to_owned() } else { figure };
         let backlog = self.backlog.map_or_else(|| "?".to_owned(), |backlog| backlog.to_string());
         let backlog_age = match self.backlog_age_seconds {
             _ if self.backlog == Some(0) => "-".to_owned(),
             Some(seconds) => readable_duration(Duration::from_secs(seconds)),
             None => "?".to_owned(),
         };
-        let pending = [self.given, self.waiting, self.leaving, self.oldest].map(|number| number.to_string());
+        let pending = [self.waiting, self.leaving, self.oldest].map(|number| number.to_string());
         let done = [self.acked, self.dead, self.dropped, self.missed].map(|number| number.to_string());
-        [self.stream.clone(), self.partition.to_string(), backlog]
+        [self.stream.clone(), self.partition.to_string(), backlog, of_leader(self.given.to_string())]
             .into_iter()
             .chain(pending)
-            .chain([open_for])
+            .chain([of_leader(open_for)])
             .chain(done)
             .chain([self.delayed.to_string(), self.blocked.to_string(), backlog_age])
             .collect()

@@ -26,8 +26,8 @@ pub use identity::{Identity, InvalidSuperuser, Source, Superuser};
 pub use login::{
     Claims, DecoyKey, FailedLogins, Found, ITERATIONS, ITERATIONS_DEFAULT, InvalidPassword, InvalidToken,
     InvalidVerifier, Jws, KnownPasswords, Mistake, Password, PublicKey, SALT_BYTES, Salt, ScramClient, ScramError,
-    ScramHash, ScramServer, ScramStart, SigningKey, Standing, StoreAnswer, StoreError, TOKEN_BYTES_MAX,
-    TOKEN_ROOM_BYTES, TokenIssuer, UserStore, Verifier, Verifiers, salted_verifiers,
+    ScramHash, ScramServer, ScramStart, SigningKey, StoreAnswer, StoreError, TOKEN_BYTES_MAX, TOKEN_ROOM_BYTES,
+    TokenIssuer, UserStore, Validity, Verifier, Verifiers, salted_verifiers,
 };
 pub use owner::{Owner, Share};
 pub use quotas::{Bucket, Holder, InvalidHolder, Limit, Network, Quota, Ticket};

@@ -12,7 +12,7 @@ mod verifier;
 pub use failures::{FailedLogins, Mistake};
 pub use jws::{InvalidToken, Jws, TOKEN_BYTES_MAX, TOKEN_ROOM_BYTES};
 pub(crate) use known::FORMER_PER_NAME_MAX;
-pub use known::{KnownPasswords, Standing};
+pub use known::{KnownPasswords, Validity};
 pub use password::{InvalidPassword, Password};
 pub use scram::{ScramClient, ScramError, ScramServer, ScramStart};
 pub use store::{Found, StoreAnswer, StoreError, TokenIssuer, UserStore};

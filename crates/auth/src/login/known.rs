@@ -16,7 +16,7 @@ const KNOWN_MAX: usize = FORMER_PER_NAME_MAX + 2;
 
 /// What a recognized password is worth.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum Validity {
     /// It logs in.
     Valid {
         /// Its version in its store.
@@ -28,12 +28,12 @@ pub enum Standing {
 
 /// The passwords of one name, the newest first. It is empty for an unknown name.
 #[derive(Clone, Debug, Default)]
-pub struct KnownPasswords(pub(crate) Vec<(Standing, Verifiers)>);
+pub struct KnownPasswords(pub(crate) Vec<(Validity, Verifiers)>);
 
 impl KnownPasswords {
     /// Those of a user whose store has only its present password.
     pub fn only(verifiers: Verifiers, version: u64) -> Self {
-        Self(vec![(Standing::Valid { version }, verifiers)])
+        Self(vec![(Validity::Valid { version }, verifiers)])
     }
 
     /// The verifier whose salt a client of this mechanism gets. It may be that of a former password.
@@ -50,14 +50,14 @@ impl KnownPasswords {
     ///
     /// Kafka's tools can give each mechanism its own password. `decoys` has one verifier for each mechanism, so that
     /// all wrong passwords take the same time.
-    pub fn check_password(&self, password: &Password, decoys: &[Verifier]) -> Option<Standing> {
+    pub fn check_password(&self, password: &Password, decoys: &[Verifier]) -> Option<Validity> {
         let mut found = None;
         for decoy in decoys {
             let newest = self.newest(decoy.hash).unwrap_or(decoy);
             for form in once(password.clone()).chain(password.prepared()) {
                 let (derived, _) = Verifier::derive(newest.hash, &form, &newest.salt, newest.iterations);
                 match self.find(newest, &|known| is_same_secret(&derived.stored_key, &known.stored_key)) {
-                    Some((Standing::Former, _)) => found = Some(Standing::Former),
+                    Some((Validity::Former, _)) => found = Some(Validity::Former),
                     Some((valid, _)) => return Some(valid),
                     None => {}
                 }
@@ -71,10 +71,10 @@ impl KnownPasswords {
     ///
     /// # Errors
     /// When the client has proved none of the passwords.
-    pub fn check_proof(&self, server: &ScramServer, message: &[u8]) -> Result<(Standing, String), ScramError> {
+    pub fn check_proof(&self, server: &ScramServer, message: &[u8]) -> Result<(Validity, String), ScramError> {
         let proof = server.read_proof(message)?;
         let found = self.find(&server.verifier, &|known| proof.is_of(known));
-        found.map(|(standing, verifier)| (standing, proof.answer(verifier))).ok_or(ScramError::WrongProof)
+        found.map(|(validity, verifier)| (validity, proof.answer(verifier))).ok_or(ScramError::WrongProof)
     }
 
     /// The newest match for the mechanism of `filler`. It always makes the same number of comparisons, so that its time
@@ -83,10 +83,10 @@ impl KnownPasswords {
         &'a self,
         filler: &'a Verifier,
         is_match: &dyn Fn(&Verifier) -> bool,
-    ) -> Option<(Standing, &'a Verifier)> {
-        let known = self.0.iter().filter_map(|(standing, it)| Some((Some(*standing), it.get(filler.hash)?)));
+    ) -> Option<(Validity, &'a Verifier)> {
+        let known = self.0.iter().filter_map(|(validity, it)| Some((Some(*validity), it.get(filler.hash)?)));
         let candidates = known.chain(repeat((None, filler))).take(KNOWN_MAX);
-        let (standing, verifier) = candidates.filter(|(_, it)| is_match(it)).reduce(|first, _| first)?;
-        Some((standing?, verifier))
+        let (validity, verifier) = candidates.filter(|(_, it)| is_match(it)).reduce(|first, _| first)?;
+        Some((validity?, verifier))
     }
 }

@@ -8,7 +8,7 @@ use liftbridge_types::Timestamp;
 
 use super::apply::not_found;
 use super::{AccessRejection, AccessState, RejectionKind, User};
-use crate::login::{FORMER_PER_NAME_MAX, KnownPasswords, ScramHash, Standing, Verifiers};
+use crate::login::{FORMER_PER_NAME_MAX, KnownPasswords, ScramHash, Validity, Verifiers};
 
 /// How long an overlap may last.
 pub const OVERLAPS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(7 * 24);
@@ -65,15 +65,15 @@ impl AccessState {
     pub fn passwords_of(&self, name: &str, now: Timestamp) -> KnownPasswords {
         let mut known = Vec::new();
         if let Some(User { verifiers, version, overlap }) = self.users.get(name).map(Arc::as_ref) {
-            known.push((Standing::Valid { version: *version }, verifiers.clone()));
+            known.push((Validity::Valid { version: *version }, verifiers.clone()));
             if let Some(old) = overlap {
-                let standing =
-                    if old.is_over(now) { Standing::Former } else { Standing::Valid { version: old.version } };
-                known.push((standing, old.verifiers.clone()));
+                let validity =
+                    if old.is_over(now) { Validity::Former } else { Validity::Valid { version: old.version } };
+                known.push((validity, old.verifiers.clone()));
             }
         }
         let former = self.former_passwords.iter().rev().filter(|former| *former.name == *name);
-        known.extend(former.map(|former| (Standing::Former, former.verifiers.clone())));
+        known.extend(former.map(|former| (Validity::Former, former.verifiers.clone())));
         KnownPasswords(known)
     }
 

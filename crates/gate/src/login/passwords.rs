@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use liftbridge_auth::{
-    Found, Identity, KnownPasswords, Mistake, Network, Password, ScramHash, Source, Standing, StoreError, UserStore,
+    Found, Identity, KnownPasswords, Mistake, Network, Password, ScramHash, Source, StoreError, UserStore, Validity,
     Verifier,
 };
 use parking_lot::Mutex;
@@ -148,8 +148,8 @@ impl GateSession {
             // The place goes with the work, because that goes on if the client leaves.
             let derive = move || (passwords.check_password(&password, &decoys), place).0;
             login.user_version = match tokio::task::spawn_blocking(derive).await.unwrap_or(None) {
-                Some(Standing::Valid { version }) => version,
-                Some(Standing::Former) => return Err(Failure::Wrong(FORMER_PASSWORD)),
+                Some(Validity::Valid { version }) => version,
+                Some(Validity::Former) => return Err(Failure::Wrong(FORMER_PASSWORD)),
                 None if found == Found::Unknown => return Err(Failure::Wrong(UNKNOWN_USER)),
                 None => return Err(Failure::Wrong(WRONG_PASSWORD)),
             };

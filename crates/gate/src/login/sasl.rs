@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use liftbridge_auth::{Found, KnownPasswords, ScramError, ScramHash, ScramServer, ScramStart, Standing};
+use liftbridge_auth::{Found, KnownPasswords, ScramError, ScramHash, ScramServer, ScramStart, Validity};
 use liftbridge_boxed::boxed;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -90,8 +90,8 @@ impl ScramRound {
             (Err(Failure::Undecided(refusal)), _) => return Err(refusal),
             (Ok(()), Err(ScramError::WrongProof)) => reason,
             (Ok(()), Err(error)) => return Err(gate_session.break_off(Some(&name), error)),
-            (Ok(()), Ok((Standing::Former, _))) => FORMER_PASSWORD,
-            (Ok(()), Ok((Standing::Valid { version }, signature))) => {
+            (Ok(()), Ok((Validity::Former, _))) => FORMER_PASSWORD,
+            (Ok(()), Ok((Validity::Valid { version }, signature))) => {
                 let login = Login { user_version: version, ..login };
                 gate_session.gate().logins.failures.lock().on_success(&name, gate_session.network());
                 return Ok((gate_session.succeed(login), signature.into_bytes()));

@@ -3,7 +3,7 @@ use crate::{AccessChange, DecoyKey, Password, ScramClient, ScramStart, UserWrite
 
 const BEFORE_END: Timestamp = Timestamp::from_nanos(99);
 const END: Timestamp = Timestamp::from_nanos(100);
-const FORMER: Option<Standing> = Some(Standing::Former);
+const FORMER: Option<Validity> = Some(Validity::Former);
 
 /// The verifiers that our tools make for `ada`.
 fn next(state: &AccessState, password: &str, seed: u8) -> Verifiers {
@@ -21,35 +21,35 @@ fn rotate(state: &mut AccessState, index: u64, verifiers: Verifiers, ends_at: Ti
 }
 
 /// What the password itself and both SCRAM mechanisms agree on.
-fn standing(state: &AccessState, password: &str, now: Timestamp) -> Option<Standing> {
+fn validity(state: &AccessState, password: &str, now: Timestamp) -> Option<Validity> {
     let known = state.passwords_of("ada", now);
     let password = Password::new(password).unwrap();
     let decoys = ScramHash::ALL.map(|hash| DecoyKey([1; 32]).verifier("ada", hash, 4096));
-    let standing = known.check_password(&password, &decoys);
+    let validity = known.check_password(&password, &decoys);
     for (hash, decoy) in ScramHash::ALL.into_iter().zip(decoys) {
         let (mut client, first) = ScramClient::begin(hash, "ada", "a");
         let verifier = known.newest(hash).cloned().unwrap_or(decoy);
         let (server, challenge) = ScramStart::read(first.as_bytes()).unwrap().challenge(verifier, "b");
         let proof = client.prove(&password, challenge.as_bytes()).unwrap();
         let checked = known.check_proof(&server, proof.as_bytes()).ok();
-        assert_eq!(checked.as_ref().map(|(standing, _)| *standing), standing);
+        assert_eq!(checked.as_ref().map(|(validity, _)| *validity), validity);
         if let Some((_, answer)) = checked {
             client.finish(answer.as_bytes()).unwrap();
         }
     }
-    standing
+    validity
 }
 
 #[test]
 fn the_last_former_passwords_are_recognized_also_after_their_user_was_removed() {
     let mut state = AccessState::default();
     (1..=10).for_each(|index| put(&mut state, index, &index.to_string()));
-    let valid = Some(Standing::Valid { version: 10 });
-    assert_eq!(["1", "2", "9", "10", "typo"].map(|it| standing(&state, it, END)), [None, FORMER, FORMER, valid, None]);
+    let valid = Some(Validity::Valid { version: 10 });
+    assert_eq!(["1", "2", "9", "10", "typo"].map(|it| validity(&state, it, END)), [None, FORMER, FORMER, valid, None]);
     state.apply(11, AccessChange::RemoveUser("ada".into())).unwrap();
-    assert_eq!(standing(&state, "10", END), FORMER);
+    assert_eq!(validity(&state, "10", END), FORMER);
     put(&mut state, 12, "9");
-    assert_eq!(["9", "10"].map(|it| standing(&state, it, END)), [Some(Standing::Valid { version: 12 }), FORMER]);
+    assert_eq!(["9", "10"].map(|it| validity(&state, it, END)), [Some(Validity::Valid { version: 12 }), FORMER]);
 }
 
 #[test]
@@ -81,20 +81,20 @@ fn both_passwords_are_valid_until_the_overlap_ends() {
     rotate(&mut state, 2, new.clone(), BEFORE_END).unwrap();
     assert_eq!(rotate(&mut state, 3, third, END), Err(RejectionKind::Exists));
     rotate(&mut state, 3, new, END).unwrap();
-    let [first, second] = [1, 2].map(|version| Some(Standing::Valid { version }));
-    assert_eq!(["old", "new"].map(|it| standing(&state, it, BEFORE_END)), [first, second]);
-    assert_eq!(["old", "new"].map(|it| standing(&state, it, END)), [FORMER, second]);
+    let [first, second] = [1, 2].map(|version| Some(Validity::Valid { version }));
+    assert_eq!(["old", "new"].map(|it| validity(&state, it, BEFORE_END)), [first, second]);
+    assert_eq!(["old", "new"].map(|it| validity(&state, it, END)), [FORMER, second]);
     assert_eq!([BEFORE_END, END].map(|now| state.users["ada"].accepts_version(1, now)), [true, false]);
 
     let mut replaced = state.clone();
     put(&mut replaced, 4, "third");
-    assert_eq!(["old", "new"].map(|it| standing(&replaced, it, BEFORE_END)), [FORMER, FORMER]);
+    assert_eq!(["old", "new"].map(|it| validity(&replaced, it, BEFORE_END)), [FORMER, FORMER]);
 
     let end = |if_over_at| AccessChange::EndOverlap { name: "ada".into(), if_over_at };
     state.apply(4, end(Some(BEFORE_END))).unwrap_err();
     for (if_over_at, version) in [(None, 4), (Some(END), 3)] {
         let mut ended = state.clone();
         ended.apply(4, end(if_over_at)).unwrap();
-        assert_eq!((standing(&ended, "old", BEFORE_END), ended.version), (FORMER, version));
+        assert_eq!((validity(&ended, "old", BEFORE_END), ended.version), (FORMER, version));
     }
 }

@@ -68,18 +68,17 @@ impl Client {
         let (answers, strangers) = tokio::join!(join_all(asked), strangers);
         let mut servers = Vec::new();
         let mut findings = BTreeMap::new();
+        let mut best_rank = rank(&first);
         for (id, answer) in answers {
             findings.extend(answer.as_ref().ok().and_then(convert::health_findings).map(|found| (id.clone(), found)));
-            let answer = answer.map(convert::cluster_status);
-            // A member that is cut off knows only the past, and cannot tell whether the others have a controller.
             if let Ok(other) = &answer
-                && !has_controller(&status)
-                && has_controller(other)
+                && rank(other) > best_rank
                 && other.cluster_id == status.cluster_id
             {
-                status = other.clone();
+                best_rank = rank(other);
+                status = convert::cluster_status(other.clone());
             }
-            servers.push(SurveyedServer { id, storage: answer.map(|status| status.storage) });
+            servers.push(SurveyedServer { id, storage: answer.map(|it| convert::cluster_status(it).storage) });
         }
         let strangers = strangers.into_iter().flatten().collect();
         Ok(HealthSurvey { survey: ClusterSurvey { status, servers, strangers }, findings })
@@ -217,8 +216,10 @@ impl Client {
     }
 }
 
-fn has_controller(status: &ClusterStatus) -> bool {
-    status.controller.is_some() && !status.cut_off
+/// The higher the rank, the more an answer tells. A member without a controller knows only the past, and one of an
+/// earlier release reports no outages.
+fn rank(answer: &wire::ClusterStatusResponse) -> u8 {
+    if answer.controller.is_empty() || answer.cut_off { 0 } else { 1 + u8::from(answer.findings.is_some()) }
 }
 
 async fn ask_status(

@@ -128,6 +128,23 @@ async fn a_survey_has_the_status_of_a_member_that_is_not_cut_off() {
 }
 
 #[tokio::test]
+async fn during_an_upgrade_a_survey_has_the_status_of_a_member_with_findings() {
+    let broker = MockBroker::start().await;
+    let other = broker.start_another().await;
+    for (of, findings) in [(&broker, None), (&other, Some(wire::HealthFindings::default()))] {
+        of.script().admin.status = wire::ClusterStatusResponse {
+            answered_by: of.id(),
+            controller: broker.id(),
+            members: vec![member(&broker), member(&other)],
+            findings,
+            ..wire::ClusterStatusResponse::default()
+        };
+    }
+    let health = broker.client().await.survey_health(TroubledPage { skipped: 0, max: 1 }).await.unwrap();
+    assert_eq!(health.survey.status.answered_by, other.id());
+}
+
+#[tokio::test]
 async fn a_member_that_cannot_be_removed_says_why() {
     let broker = MockBroker::start().await;
     let client = broker.client().await;

@@ -29,6 +29,8 @@ mod schema_metrics;
 mod settling;
 mod storage_troubles;
 mod stream_sizes;
+#[cfg(test)]
+mod test_links;
 mod transactions;
 mod trim_partition;
 mod trim_stream;

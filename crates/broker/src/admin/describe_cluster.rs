@@ -212,3 +212,30 @@ fn registration(state: &metadata::ClusterState, id: &BrokerId, broker: &metadata
         is_in_maintenance: broker.is_in_maintenance,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::test_links::LinkedCluster;
+
+    #[test]
+    fn a_partition_is_blocked_once_its_leader_reaches_too_few_followers() {
+        let mut cluster = LinkedCluster::new();
+        let [leader, follower, other] = cluster.servers();
+        cluster.break_link(&leader, &follower);
+        assert_eq!(blocked_count(&cluster.state), 0);
+        cluster.break_link(&other, &leader);
+        assert_eq!(blocked_count(&cluster.state), 1);
+    }
+
+    #[test]
+    fn a_leader_is_out_of_reach_only_for_a_server_that_keeps_its_clients() {
+        let count = |it: &LinkedCluster| out_of_reach_count(&it.state, &it.state.brokers().broken_links());
+        let mut cluster = LinkedCluster::new();
+        let [leader, follower, other] = cluster.servers();
+        cluster.break_link(&follower, &leader);
+        assert_eq!(count(&cluster), 1);
+        cluster.break_link(&follower, &other);
+        assert_eq!(count(&cluster), 0);
+    }
+}

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use liftbridge_auth::Authorized;
 use liftbridge_boxed::boxed;
-use liftbridge_metadata_raft::{Partition as AgreedPartition, Stream};
+use liftbridge_metadata_raft::{ClusterState, Partition as AgreedPartition, Stream};
 use liftbridge_partition::{Partition, PartitionStatus, RunState};
 use liftbridge_replication::{Explanation, Wait};
 use liftbridge_types::{BrokerId, PartitionId};
@@ -62,17 +62,11 @@ impl AdminCalls<'_> {
             }
             Some(_) | None => {}
         }
-        explanation.obstacles.extend(self.broken_links_of(agreed));
+        // A server that is cut off would go on naming links that have long been repaired.
+        if !self.node.member.is_cut_off() {
+            explanation.obstacles.extend(broken_links_of(&self.node.member.metadata.state(), agreed));
+        }
         Ok(explanation)
-    }
-
-    /// The broken links between the partition's leader and its other replicas.
-    fn broken_links_of(self, agreed: &AgreedPartition) -> Vec<Obstacle> {
-        let Some(leader) = &agreed.leader else { return Vec::new() };
-        let links = self.node.member.metadata.state().brokers().broken_links();
-        let is_behind_link = |id: &&BrokerId| links.iter().any(|link| link.ends_at(leader) && link.ends_at(id));
-        let followers = agreed.replicas.iter().filter(|id| *id != leader).filter(is_behind_link);
-        followers.map(|follower| Obstacle::BrokenLink { leader: leader.clone(), follower: follower.clone() }).collect()
     }
 
     /// The explanation that the committed metadata gives.
@@ -137,6 +131,15 @@ impl AdminCalls<'_> {
     }
 }
 
+/// The broken links between the partition's leader and its other replicas.
+fn broken_links_of(state: &ClusterState, agreed: &AgreedPartition) -> Vec<Obstacle> {
+    let Some(leader) = &agreed.leader else { return Vec::new() };
+    let links = state.brokers().broken_links();
+    let is_behind_link = |id: &&BrokerId| links.iter().any(|link| link.ends_at(leader) && link.ends_at(id));
+    let followers = agreed.replicas.iter().filter(|id| *id != leader).filter(is_behind_link);
+    followers.map(|follower| Obstacle::BrokenLink { leader: leader.clone(), follower: follower.clone() }).collect()
+}
+
 fn log_of(status: &PartitionStatus) -> ExplainedLog {
     ExplainedLog {
         log_start: status.log_start,
@@ -173,5 +176,21 @@ impl PartitionExplanation {
                 });
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::test_links::LinkedCluster;
+
+    #[test]
+    fn only_a_broken_link_of_the_leader_is_an_obstacle() {
+        let mut cluster = LinkedCluster::new();
+        let [leader, follower, other] = cluster.servers();
+        cluster.break_link(&follower, &other);
+        assert!(broken_links_of(&cluster.state, cluster.partition()).is_empty());
+        cluster.break_link(&follower, &leader);
+        assert_eq!(broken_links_of(&cluster.state, cluster.partition()), [Obstacle::BrokenLink { leader, follower }]);
     }
 }

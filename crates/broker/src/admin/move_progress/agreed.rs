@@ -168,3 +168,20 @@ fn trouble_of(state: &ClusterState, leader: &BrokerId, id: &BrokerId) -> Option<
         Some(_) => None,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::test_links::LinkedCluster;
+
+    #[test]
+    fn a_copy_behind_a_broken_link_names_the_link() {
+        let mut cluster = LinkedCluster::new();
+        let [leader, follower, other] = cluster.servers();
+        cluster.break_link(&follower, &leader);
+        assert_eq!(trouble_of(&cluster.state, &leader, &other), None);
+        let wait = trouble_of(&cluster.state, &leader, &follower).unwrap();
+        assert_eq!(wait, MoveWait::BrokenLink { leader, follower });
+        assert!(!wait.ends_by_itself());
+    }
+}

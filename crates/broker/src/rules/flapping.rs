@@ -10,8 +10,8 @@ use std::time::Duration;
 const PROBATIONS: [u32; 4] = [1, 4, 8, 16];
 /// After working for this many session timeouts, its outages are forgotten.
 const MEMORY: u32 = 30;
-/// So many short interruptions in a row are an outage too. A link may pass each handshake and then swallow its bytes, so
-/// that it is closed and made again every 4 s.
+/// So many short interruptions in a row are an outage too. A link may pass each handshake and then swallow its bytes,
+/// so that it is closed and made again every 4 s.
 const SERIES_MIN: u32 = 3;
 /// The times between two interruptions of a series. Closer ones are the two directions of one link.
 const SERIES_GAPS: RangeInclusive<Duration> = Duration::from_secs(3)..=Duration::from_secs(10);

@@ -21,7 +21,7 @@ pub(crate) use batch_support::BatchSupport;
 pub use connections::LinksClient;
 pub(crate) use connections::{
     AccessClient, AdminClient, ApiClient, ArchiveClient, AuthClient, BatchesClient, Connections, LoginClient,
-    OperationsClient, ProducersClient, QueuesClient, SchemasClient, Service, SharedChannel, TransactionsClient,
+    OperationsClient, ProducersClient, QueuesClient, SchemasClient, Service, TransactionsClient,
 };
 pub(crate) use metadata_cache::MetadataCache;
 pub(crate) use reach::Reach;

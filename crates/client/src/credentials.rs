@@ -1,6 +1,7 @@
 //! What a client says about itself in every call: its credentials and its client id.
 
 use std::fmt;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use base64::Engine as _;
@@ -11,9 +12,12 @@ use liftbridge_types::NAME_BYTES_MAX;
 use thiserror::Error;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
+use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-use crate::cluster::SharedChannel;
+/// The channel to one broker. The wrapper keeps [`ClientBuilder`](crate::ClientBuilder) unwind safe: its headers have
+/// room for a channel.
+pub(crate) type SharedChannel = AssertUnwindSafe<Channel>;
 
 /// The proof of who a client is, for [`ClientBuilder::credentials`](crate::ClientBuilder::credentials). Debug output
 /// does not show it.

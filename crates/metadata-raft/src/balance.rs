@@ -78,7 +78,7 @@ impl<'a> Successors<'a> {
     /// 4. An in-sync replica with fewer broken links, because servers forward their clients' requests to the leader.
     fn better_leader(&self, stream: &Stream, partition: &'a Partition, leader: &BrokerId) -> Option<&'a BrokerId> {
         let brokers = &self.state.brokers;
-        let lacks_followers = |id| !self.broken_links.is_empty() && self.state.lacks_followers(stream, partition, id);
+        let lacks_followers = |id| !self.broken_links.is_empty() && brokers.lacks_followers(stream, partition, id);
         let others =
             || partition.replicas.iter().filter(|id| *id != leader && brokers.is_serving(id) && !lacks_followers(id));
         if lacks_followers(leader) {

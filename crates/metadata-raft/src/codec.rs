@@ -11,7 +11,6 @@ mod housekeeping;
 mod kafka;
 pub(crate) mod links;
 mod membership;
-mod network;
 mod overrides;
 mod producers;
 mod queues;

@@ -155,7 +155,11 @@ fn out_of_reach_count(state: &metadata::ClusterState, broken_links: &[BrokenLink
 /// The number of writable partitions whose leaders cannot commit because of broken links.
 fn blocked_count(state: &metadata::ClusterState) -> usize {
     let of_stream = |stream: &Arc<Stream>| {
-        stream.partitions.iter().filter(|agreed| !agreed.readonly && state.is_blocked_by_links(stream, agreed)).count()
+        stream
+            .partitions
+            .iter()
+            .filter(|agreed| !agreed.readonly && state.brokers().is_blocked_by_links(stream, agreed))
+            .count()
     };
     state.streams().iter().map(of_stream).sum()
 }

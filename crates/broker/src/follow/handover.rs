@@ -191,7 +191,7 @@ impl LeadershipCalls<'_> {
         let Some(stream) = state.streams().get(route.stream.as_str()) else { return false };
         let Some(agreed) = stream.partition(route.partition) else { return false };
         let is_reached = |id| state.brokers().are_linked(&self.node.member.id, id);
-        state.is_blocked_by_links(stream, agreed) || !agreed.isr.iter().all(is_reached)
+        state.brokers().is_blocked_by_links(stream, agreed) || !agreed.isr.iter().all(is_reached)
     }
 
     fn partition_of(self, MoveLeader { partition: name, .. }: &MoveLeader) -> Option<Arc<LocalPartition>> {

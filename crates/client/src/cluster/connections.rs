@@ -21,13 +21,10 @@ use tower::ServiceExt as _;
 use crate::cluster::connector::Connector;
 use crate::cluster::silence_watch::{SilenceWatch, WatchSettings};
 use crate::cluster::{Address, Reach, TlsOptions};
-use crate::credentials::Headers;
+use crate::credentials::{Headers, SharedChannel};
 use crate::error::{CallError, ConnectError};
 use crate::limits::Limits;
 
-/// The channel to one broker. The wrapper keeps [`ClientBuilder`](crate::ClientBuilder) unwind safe: its headers have
-/// room for a channel.
-pub(crate) type SharedChannel = AssertUnwindSafe<Channel>;
 /// A shared connection that adds the client's headers to every call.
 type Transport = InterceptedService<Channel, Headers>;
 

@@ -21,7 +21,8 @@ use tonic::codegen::http::Request;
 use tonic::transport::Channel;
 use tower::ServiceExt as _;
 
-use crate::cluster::{Address, SharedChannel};
+use crate::cluster::Address;
+use crate::credentials::SharedChannel;
 use crate::error::CallError;
 use crate::limits::Limits;
 

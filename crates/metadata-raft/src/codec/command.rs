@@ -1,6 +1,7 @@
 //! Encodes commands as the data of log entries.
 
 mod groups;
+mod network;
 mod operations;
 mod partition_changes;
 mod repairs;
@@ -20,7 +21,7 @@ use liftbridge_types::{
 use prost::Message;
 
 use super::{
-    DecodeError, archive, balancing, broker_id, check_version, directory_id, housekeeping, kafka, network, overrides,
+    DecodeError, archive, balancing, broker_id, check_version, directory_id, housekeeping, kafka, overrides,
     partition_id, port, producers, queues, raft_id,
 };
 use crate::command::{

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use liftbridge_types::BrokerId;
 
-use crate::cluster_state::ClusterState;
 use crate::state::{Brokers, Partition, Stream};
 
 /// Two brokers that both send heartbeats, and do not reach each other in at least one direction.
@@ -51,9 +50,7 @@ impl Brokers {
         let mut own_links = links.iter().filter(|link| link.ends_at(id));
         own_count > 0 && own_links.all(|link| count_at(&link.one).min(count_at(&link.other)) < own_count)
     }
-}
 
-impl ClusterState {
     /// Whether the leader reaches too few replicas to commit, although enough of them send heartbeats.
     pub fn is_blocked_by_links(&self, stream: &Stream, partition: &Partition) -> bool {
         let Some(leader) = &partition.leader else { return false };
@@ -66,13 +63,13 @@ impl ClusterState {
     }
 
     fn minimum_under(&self, stream: &Stream, partition: &Partition, leader: &BrokerId) -> usize {
-        let by_default = self.brokers.get(leader).and_then(|leader| self.brokers.in_sync_min_under(leader));
+        let by_default = self.get(leader).and_then(|leader| self.in_sync_min_under(leader));
         partition.minimum_in_sync(stream.overrides.min_isr.or(by_default))
     }
 
     fn links_leave_fewer_than(&self, count: usize, partition: &Partition, leader: &BrokerId) -> bool {
-        let serving = || partition.replicas.iter().filter(|id| self.brokers.is_serving(id));
-        let reached_count = serving().filter(|id| self.brokers.are_linked(leader, id)).count();
+        let serving = || partition.replicas.iter().filter(|id| self.is_serving(id));
+        let reached_count = serving().filter(|id| self.are_linked(leader, id)).count();
         reached_count < count && serving().count() >= count
     }
 }

@@ -2,8 +2,7 @@
 
 use liftbridge_proto::v1;
 
-use super::DecodeError;
-use super::command::{decode_life, encode_life};
+use super::{DecodeError, decode_life, encode_life};
 use crate::command::ReportUnreachable;
 
 pub(super) fn encode_report(command: &ReportUnreachable) -> v1::ReportUnreachableCommand {

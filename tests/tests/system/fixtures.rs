@@ -285,6 +285,35 @@ async fn the_hole_the_agreed_settings_and_the_removable_tombstones_of_level_23_c
     assert_eq!(tombstones("waiting").waiting.unwrap().end, 3);
 }
 
+#[tokio::test]
+async fn the_broken_links_former_passwords_and_overlaps_of_level_24_can_be_read() {
+    let directory = directory_with("network-v24");
+    let (data, file) = (directory.path().join("data"), directory.path().join("password"));
+    let options = Options::default()
+        .with_argument("--id=a")
+        .with_argument("--cluster-listen=127.0.0.1:0")
+        .with_config("clustering.raft.max.quorum.size: 1")
+        .with_config("cursors.stream.partitions: 0");
+    let server = Server::start_with(&data, &options).await;
+    for (user, password) in [("ada", "ada-third-password\n"), ("bob", "bob-fourth-password\n")] {
+        std::fs::write(&file, password).unwrap();
+        admin(&server, &["whoami", "--user", user, "--password-file", file.to_str().unwrap()]).await.succeeded();
+    }
+    server.stop().await;
+
+    // The server has written this snapshot from what it has read.
+    let bytes = std::fs::read(damage::files(&data.join("raft/snapshots"), "snapshot").pop().unwrap()).unwrap();
+    let state = v1::MetadataSnapshot::decode(&bytes[SNAPSHOT_HEADER_BYTES..]).unwrap().state.unwrap();
+    let reports = state.brokers.iter().map(|broker| format!("{}:{}", broker.id, broker.unreachable.join(",")));
+    assert_eq!(Vec::from_iter(reports), ["a:", "b:c", "c:", "d:b,c", "e:b,c"]);
+    // One server of five cannot confirm the cluster's time. So the overlaps stay in the metadata, on any date.
+    let access = state.access.unwrap();
+    let overlapping = access.users.iter().filter(|user| user.overlap.is_some()).map(|user| user.name.as_str());
+    assert_eq!(Vec::from_iter(overlapping), ["ada", "bob"]);
+    let former = access.former_passwords.iter().map(|password| password.name.as_str());
+    assert_eq!(Vec::from_iter(former), ["ada", "bob", "bob"]);
+}
+
 /// The feature level of each snapshot of the metadata. Commit `bde62f2` starts from a snapshot of level 2 or less.
 fn snapshot_levels(data: &Path) -> BTreeSet<u32> {
     let level = |file: PathBuf| {

@@ -120,8 +120,7 @@ impl ApiService {
     pub(super) fn check_insistence(&self, request: &tonic::Request<api::SubscribeRequest>) -> Result<(), Status> {
         let Some(insistence) = Insistence::of(request) else { return Ok(()) };
         let api::SubscribeRequest { stream, partition, .. } = request.get_ref();
-        let is_refused = self.broker.is_out_of_touch()
-            && self.broker.admin().has_other_replicas(stream, *partition)
+        let is_refused = self.broker.admin().has_other_replicas(stream, *partition)
             && insistence.on_question(Question::Subscription, Instant::now()) == Treatment::Refuse;
         if is_refused { Err(lost_cluster::refusal()) } else { Ok(()) }
     }

@@ -16,7 +16,7 @@ use crate::requests::{BrokerDescription, PartitionDescription, StreamDescription
 use crate::streams::{LocalStream, Purpose};
 
 impl AdminCalls<'_> {
-    /// The brokers of the cluster that can be reached, this one first.
+    /// The brokers of the cluster that clients can use, this one first.
     pub fn describe_brokers(self, _request: &Authorized<()>) -> Vec<BrokerDescription> {
         let node = &self.node;
         let describe = |(id, broker): (&BrokerId, &metadata::Broker)| {
@@ -26,9 +26,10 @@ impl AdminCalls<'_> {
             let (partition_count, leader_count) = (broker.load.hosted, broker.load.led);
             BrokerDescription { id: id.clone(), host, port, partition_count, leader_count }
         };
-        let is_there = |(id, broker): &(&BrokerId, &metadata::Broker)| !broker.fenced || **id == node.member.id;
-        let mut brokers: Vec<BrokerDescription> =
-            node.member.metadata.state().brokers().iter().filter(is_there).map(describe).collect();
+        let state = node.member.metadata.state();
+        let is_listed = |(id, _): &(&BrokerId, _)| **id == node.member.id || state.brokers().is_of_use_to_clients(id);
+        let mut brokers: Vec<BrokerDescription> = state.brokers().iter().filter(is_listed).map(describe).collect();
+        drop(state);
         // The controller fences silent brokers. When it is silent itself, only the links show which ones are gone.
         if node.member.is_cut_off() {
             brokers.retain(|broker| broker.id == node.member.id || node.member.peers.is_linked(&broker.id));

@@ -56,10 +56,10 @@ impl PublishCalls<'_> {
             return reply.answer(Err(PublishError::NotLeader));
         }
         let reply = if under.is_none() { self.naming_the_missing(reply) } else { reply };
-        // No news of another leader will come in time, and the publisher can try another server meanwhile.
+        // No leader that this server reaches will come in time, and the publisher can try another server meanwhile.
         let is_reached = |leader| self.node.member.contact.link_to(&leader).is_some();
         let is_only_here = || partition.replica().is_some_and(|replica| !replica.is_replicated());
-        if self.broker.is_out_of_touch() && !is_only_here() && !partition.leadership().0.is_some_and(is_reached) {
+        if self.broker.has_lost_cluster() && !is_only_here() && !partition.leadership().0.is_some_and(is_reached) {
             return reply.answer(Err(PublishError::NotLeader));
         }
         let end =

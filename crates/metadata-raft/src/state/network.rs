@@ -51,6 +51,12 @@ impl Brokers {
         own_count > 0 && own_links.all(|link| count_at(&link.one).min(count_at(&link.other)) < own_count)
     }
 
+    /// Whether clients are told of this broker. The Go client spreads its publishes over all that it is told of, so a
+    /// broker that cannot forward them is left out, unless clients need it as a leader.
+    pub fn is_of_use_to_clients(&self, id: &BrokerId) -> bool {
+        self.get(id).is_some_and(|broker| !broker.fenced && (broker.load.led > 0 || !self.is_worst_linked(id)))
+    }
+
     /// Whether the leader reaches too few replicas to commit, although enough of them send heartbeats.
     pub fn is_blocked_by_links(&self, stream: &Stream, partition: &Partition) -> bool {
         let Some(leader) = &partition.leader else { return false };
@@ -119,5 +125,7 @@ mod tests {
         assert_eq!(worst(&cluster), [false; 3]);
         cluster.report_unreachable("3", &["1"]);
         assert_eq!(worst(&cluster), [true, false, false]);
+        let of_use = ["1", "2", "4"].map(|id| cluster.state.brokers.is_of_use_to_clients(&broker(id)));
+        assert_eq!(of_use, [false, true, true]);
     }
 }

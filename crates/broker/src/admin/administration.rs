@@ -45,6 +45,8 @@ pub struct ClusterDescription {
     pub unreachable: Vec<BrokerId>,
     /// One line for each pair of live servers that do not reach each other.
     pub broken_links: Vec<String>,
+    /// Why partitions that have a leader fail their clients, one line for each cause.
+    pub outages: Vec<String>,
     /// The members, ordered by id.
     pub members: Vec<MemberDescription>,
     /// Partition counts by state.
@@ -192,8 +194,6 @@ pub struct PartitionCounts {
     pub below_minimum: usize,
     /// Partitions whose leaders reach too few replicas to commit, because links between servers are broken.
     pub blocked: usize,
-    /// Partitions whose leaders are behind a broken link for a server that keeps its clients.
-    pub out_of_reach: usize,
     /// Partitions with fewer in-sync replicas than they should have replicas.
     pub under_replicated: usize,
     /// Partitions with replicas that leave once other replicas have every record.

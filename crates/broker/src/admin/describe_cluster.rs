@@ -1,6 +1,5 @@
 //! Describes the members of the cluster and the partitions in trouble, and removes servers from the cluster.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,13 +42,12 @@ impl AdminCalls<'_> {
         let further_move_count = moves_without_leaving_replica(&state);
         // A server that is cut off would go on naming links that have long been repaired.
         let broken_links = if is_cut_off { Vec::new() } else { state.brokers().broken_links() };
-        let out_of_reach_count = out_of_reach_count(&state, &broken_links);
+        let leaders_out_of_reach = leaders_out_of_reach(&state, &broken_links);
         let blocked_count = if broken_links.is_empty() { 0 } else { run_long_work(|| blocked_count(&state)) };
         drop(state);
         let (mut counts, mut troubled) = run_long_work(|| node.replicas.troubled(&streams));
         counts.moving += further_move_count;
         counts.blocked = blocked_count;
-        counts.out_of_reach = out_of_reach_count;
         let is_unreachable = |id: &&BrokerId| **id != node.member.id && !node.member.peers.is_linked(id);
         troubled.retain(|partition| sees(partition.stream.as_str()));
         // The sort is stable: partitions of equal rank stay ordered by stream and number.
@@ -62,6 +60,7 @@ impl AdminCalls<'_> {
             is_cut_off,
             unreachable: members.iter().map(|member| &member.id).filter(is_unreachable).cloned().collect(),
             broken_links: broken_links.iter().map(broken_link_line).collect(),
+            outages: [counts.outages(), leaders_out_of_reach].concat(),
             members,
             counts,
             troubled: troubled.into_iter().skip(page.skipped).take(page.count_max).collect(),
@@ -143,13 +142,19 @@ fn broken_link_line(BrokenLink { one, other }: &BrokenLink) -> String {
     format!("the link between `{one}` and `{other}` is broken: check the network, and the logs of both")
 }
 
-/// The number of partitions to which some server cannot forward its clients' requests. A server that sends its clients
-/// away does not count.
-fn out_of_reach_count(state: &metadata::ClusterState, broken_links: &[BrokenLink]) -> usize {
+/// One line for each leader to which another server cannot forward its clients' requests. A server that sends its
+/// clients away does not count.
+fn leaders_out_of_reach(state: &metadata::ClusterState, broken_links: &[BrokenLink]) -> Vec<String> {
     let brokers = state.brokers();
-    let ways = broken_links.iter().flat_map(|BrokenLink { one, other }| [(one, other), (other, one)]);
-    let missed = BTreeSet::from_iter(ways.filter(|(from, _)| !brokers.is_worst_linked(from)).map(|(_, to)| to));
-    missed.into_iter().filter_map(|id| brokers.get(id)).map(|broker| broker.load.led as usize).sum()
+    let line = |(forwarder, leader): (&BrokerId, &BrokerId)| {
+        let count = brokers.get(leader)?.load.led;
+        (count > 0 && !brokers.is_worst_linked(forwarder)).then(|| {
+            format!(
+                "`{leader}` leads {count} partitions behind a broken link: clients of `{forwarder}` cannot use them"
+            )
+        })
+    };
+    broken_links.iter().flat_map(|BrokenLink { one, other }| [(one, other), (other, one)]).filter_map(line).collect()
 }
 
 /// The number of writable partitions whose leaders cannot commit because of broken links.
@@ -234,12 +239,13 @@ mod tests {
 
     #[test]
     fn a_leader_is_out_of_reach_only_for_a_server_that_keeps_its_clients() {
-        let count = |it: &LinkedCluster| out_of_reach_count(&it.state, &it.state.brokers().broken_links());
+        let lines = |it: &LinkedCluster| leaders_out_of_reach(&it.state, &it.state.brokers().broken_links());
         let mut cluster = LinkedCluster::new();
         let [leader, follower, other] = cluster.servers();
         cluster.break_link(&follower, &leader);
-        assert_eq!(count(&cluster), 1);
+        let expected = format!("`{leader}` leads 1 partitions behind a broken link: clients of `{follower}` cannot");
+        assert!(matches!(&lines(&cluster)[..], [line] if line.starts_with(&expected)), "{:?}", lines(&cluster));
         cluster.break_link(&follower, &other);
-        assert_eq!(count(&cluster), 0);
+        assert_eq!(lines(&cluster), [""; 0]);
     }
 }

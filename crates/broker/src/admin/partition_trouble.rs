@@ -59,19 +59,14 @@ impl PartitionCounts {
         self.under_replicated += usize::from(trouble.is_under_replicated);
     }
 
-    /// Why partitions that have a leader fail their clients, one line for each cause.
-    pub fn outages(&self) -> Vec<String> {
+    /// Why partitions that have a leader take no publishes, one line for each cause.
+    pub(crate) fn outages(&self) -> Vec<String> {
         let causes = [
             (self.below_minimum, "they are below their minimum of in-sync replicas"),
             (self.blocked, "broken links cut their leaders off from too many replicas"),
         ];
         let found = causes.into_iter().filter(|(count, _)| *count > 0);
-        let stalled = found.map(|(count, cause)| format!("{count} partitions take no publishes under `ALL`: {cause}"));
-        let out_of_reach = (self.out_of_reach > 0).then(|| {
-            let count = self.out_of_reach;
-            format!("{count} partitions are led behind a broken link: clients at its other end cannot use them")
-        });
-        stalled.chain(out_of_reach).collect()
+        found.map(|(count, cause)| format!("{count} partitions take no publishes under `ALL`: {cause}")).collect()
     }
 }
 
@@ -170,8 +165,6 @@ mod tests {
         assert_eq!(outages(partition(3, 1, true)), [below]);
         assert_eq!(outages(partition(3, 2, true)), [""; 0]);
         assert_eq!(outages(AgreedPartition { readonly: true, ..partition(3, 1, true) }), [""; 0]);
-        let out_of_reach = PartitionCounts { out_of_reach: 1, ..PartitionCounts::default() };
-        assert!(out_of_reach.outages()[0].contains("led behind a broken link"));
         assert!(PartitionCounts { blocked: 1, ..PartitionCounts::default() }.outages()[0].contains("broken links"));
     }
 }

@@ -37,7 +37,7 @@ fn outages(cluster: &ClusterDescription, reports: &[(BrokerId, Reported)]) -> Ve
     }
     let leaderless = cluster.counts.leaderless;
     outages.extend((leaderless > 0).then(|| format!("Partitions without a leader: {leaderless}.")));
-    outages.extend(cluster.counts.outages().iter().map(|outage| format!("Cluster: {outage}.")));
+    outages.extend(cluster.outages.iter().map(|outage| format!("Cluster: {outage}.")));
     for (id, reported) in reports {
         let of_server = reported.iter().flatten().flat_map(|report| &report.outages);
         outages.extend(of_server.map(|outage| format!("Server {id}: {outage}.")));

@@ -91,7 +91,7 @@ pub(crate) fn keys_report(report: KeysReport) -> v1::MasterKeysResponse {
 /// The wire form of a cluster's status.
 pub(crate) fn cluster_status(described: ClusterDescription, warnings: Vec<String>) -> v1::ClusterStatusResponse {
     let findings = v1::HealthFindings {
-        cluster_outages: described.counts.outages(),
+        cluster_outages: described.outages,
         broken_links: described.broken_links,
         server_outages: described.storage.outages.clone(),
         unreachable: described.unreachable.iter().map(name).collect(),

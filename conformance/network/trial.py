@@ -17,7 +17,6 @@ FAULT_SECONDS_MAX = 40
 FLAP_DOWN_SECONDS = 4
 FLAP_UP_SECONDS = 3
 FLAP_COUNT = 3
-# A leadership may leave a server, and return to it when a new controller reaches that server.
 # A link is trusted again after its first outage. So a leadership may leave, return once, and leave for good.
 LEADER_CHANGES_MAX = 3
 

@@ -161,12 +161,13 @@ fn no_seed_of_a_cluster_breaks_a_rule() {
 
 #[test]
 #[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
-fn each_planted_fault_breaks_its_rule_about_deletion() {
+fn each_planted_fault_breaks_its_rule() {
     for (fault, expected) in [
         ("FalseConfirmation", "deletes the last copy"),
         ("ImposedDefaults", "is removed too early"),
         ("EchoedTime", "is removed too early"),
         ("EarlyTombstoneRemoval", "a deleted key returns"),
+        ("UnreportedLinks", "still moves"),
     ] {
         let mut sim = Command::new(env!("CARGO_BIN_EXE_sim"));
         sim.args(["--world", "one-cluster", "--seed", "1", "--steps", "0", "--fault", fault]);

@@ -34,14 +34,14 @@ impl Links {
     /// Describes the streams that fit a pattern, and that the caller may read.
     ///
     /// # Errors
-    /// When this cluster cannot be a source yet.
+    /// When this cluster cannot be a source yet, or this server has lost its cluster.
     #[boxed]
     pub async fn describe(
         &self,
         caller: &Caller,
         request: DescribeSourceRequest,
     ) -> Result<SourceDescription, LinkError> {
-        self.check_ready()?;
+        self.check_up_to_date()?;
         let cluster_id = self.broker.cluster_id();
         let version = self.local().version();
         let (patterns, names): (BTreeSet<_>, BTreeSet<_>) =
@@ -130,6 +130,16 @@ impl Links {
         self.local().check_level()
     }
 
+    /// Also fails while this server has lost its cluster. A link would take its old metadata for the source's, and miss
+    /// new streams, partitions and positions. After this refusal, the link asks the next server.
+    fn check_up_to_date(&self) -> Result<(), LinkError> {
+        self.check_ready()?;
+        if self.broker.has_lost_cluster() {
+            return Err(LinkError::unavailable("the source's server has lost its cluster"));
+        }
+        Ok(())
+    }
+
     /// The other streams of the servers mean nothing in another cluster.
     pub(crate) fn is_linkable(&self, name: &str) -> bool {
         name == SCHEMAS.name || !self.broker.is_servers_stream(name)
@@ -168,7 +178,7 @@ impl Links {
     /// When the request does not hold.
     #[boxed]
     pub async fn demote(&self, request: DemoteRequest) -> Result<u64, LinkError> {
-        self.check_ready()?;
+        self.check_up_to_date()?;
 
         // A stream that is gone takes no writes, which is all that a takeover wants. Only a switch needs its messages.
         let is_gone = self.stream(&request.stream).is_none_or(|it| it.stored.identity != request.identity);

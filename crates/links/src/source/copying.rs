@@ -224,7 +224,11 @@ impl Sender {
     /// Finds where the copy begins, and sends the decided messages from there on. Offsets that the log no longer has
     /// travel as a piece without batches.
     async fn follow(&self, want: &CopyWant, allowed: &Authorized<()>) -> Result<Infallible, CopyStop> {
-        let (stream, led) = self.find(want, allowed)?;
+        let (stream, led) = self.find(want, allowed).map_err(|stop| match self.links.check_up_to_date() {
+            // Old metadata proves nothing about a stream. The partitions that are still led here are served.
+            Err(outdated) if stop.leader.is_empty() => CopyStatus::from(outdated).into(),
+            _ => stop,
+        })?;
         let mut next = match want.after_time {
             Some(time) => {
                 // The messages of an open transaction are still to come, whatever their time.

@@ -125,6 +125,11 @@ async fn the_one_that_is_left_sends_clients_away_and_serves_those_that_insist() 
     let mut messages = rust_client.subscribe(from_start).await.expect("the Rust client insists");
     let oldest = within("a message", messages.next()).await.expect("no end").expect("no error");
     assert_eq!(oldest.value, acked[0]);
+
+    let folder = tempfile::TempDir::new().expect("a folder");
+    let mirror = Server::start(folder.path()).await;
+    let said = refused(&mirror, 10, &["links", "add", "source", "--servers", &server.grpc.to_string()]).await.stderr;
+    assert!(said.contains("the source's server has lost its cluster"), "a link never takes old metadata: {said}");
 }
 
 #[tokio::test]

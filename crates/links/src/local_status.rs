@@ -284,9 +284,8 @@ impl FetcherStats {
         }
         let before = std::mem::replace(&mut self.phase, Phase::Stopped(status));
         self.fell_behind.notify_one();
-        let silence = self.silence();
+        let silence = self.call.take().map(|call| call.silence()).unwrap_or_default();
         self.behind_since.get_or_insert(now.minus(silence));
-        self.call = None;
         let has_stopped = before == Phase::Copying && !matches!(state, State::Switching | State::TakingOver);
         self.restarts += u64::from(has_stopped);
     }
@@ -402,6 +401,16 @@ mod tests {
         assert_eq!(stats.backlog_to_save(Backlog::default()), None);
         assert_eq!(lag(&mut stats, 205), (0, 5000));
         assert_eq!((stats.status(at(205)).worst_lag_ms, stats.status(at(205)).restarts), (61_000, 2));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_lag_includes_the_silence_before_a_dead_connection_was_noticed() {
+        let mut stats = FetcherStats::new(at(100));
+        stats.on_opened(&CopyPiece::default(), &Arc::new(CallHealth::new()), at(100));
+        stats.on_piece(&CopyPiece::default(), 0, None, at(100));
+        tokio::time::advance(Duration::from_secs(8)).await;
+        stats.on_stopped(waiting("the source has stopped answering"), at(108));
+        assert_eq!(stats.status(at(110)).lag_ms, 10_000);
     }
 
     /// A copy that has reached offset 10. A transaction holds back the rest up to `end`.

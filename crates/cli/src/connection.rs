@@ -35,6 +35,9 @@ impl ConnectionArguments {
         };
         builder = builder.connect_timeout(self.timeout).request_timeout(self.timeout).ack_timeout(self.timeout);
         builder = builder.on_dead_connection(|error| note!("connecting again: {error}"));
+        builder = builder.on_lost_cluster(|address| {
+            note!("the server at {address} has lost its cluster, and no better one answers: its answers may be old");
+        });
         if let Some(id) = &self.client_id {
             builder = builder.client_id(id).map_err(Failure::usage)?;
         }

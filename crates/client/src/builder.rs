@@ -107,6 +107,13 @@ impl ClientBuilder {
         self
     }
 
+    /// Calls `report` with the address of a server that has lost its cluster, when the client finds no better one and
+    /// begins to take its answers. These may be old. The client logs a warning in any case. `report` must not block.
+    pub fn on_lost_cluster(mut self, report: fn(&str)) -> Self {
+        self.limits.on_lost_cluster = report;
+        self
+    }
+
     /// The largest answer that the client accepts from a server, in bytes. Default: 68 MiB, enough for every message
     /// that a server can be configured to accept.
     pub fn message_bytes_max(mut self, bytes: usize) -> Self {

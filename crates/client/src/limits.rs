@@ -45,6 +45,7 @@ pub(crate) struct Limits {
     pub is_idempotent: bool,
     pub retries: RetryPlan,
     pub on_dead_connection: fn(&CallError),
+    pub on_lost_cluster: fn(&str),
 }
 
 impl Default for Limits {
@@ -62,6 +63,7 @@ impl Default for Limits {
             is_idempotent: true,
             retries: RetryPlan::DEFAULT,
             on_dead_connection: |_| {},
+            on_lost_cluster: |_| {},
         }
     }
 }

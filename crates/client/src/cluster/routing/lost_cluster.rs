@@ -173,6 +173,7 @@ impl Router {
             }
             if !is_repeated {
                 warn!(%lost, "a broker has lost its cluster, and no better one answers: its answers may be old");
+                (self.limits.on_lost_cluster)(&lost.to_string());
             }
             self.lost.lock().searched_at = Some(Instant::now());
             None

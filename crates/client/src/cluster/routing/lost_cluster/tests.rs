@@ -1,4 +1,5 @@
 use futures_util::StreamExt as _;
+use parking_lot::Mutex;
 
 use crate::testing::{MockBroker, Wire, message, open_read};
 use crate::{Client, NewStream, Subscribe};
@@ -35,6 +36,17 @@ async fn without_a_majority_the_client_searches_once_and_takes_the_answers_that_
         assert_eq!(client.fetch_metadata(&[]).await.unwrap().brokers[0].id, lost.id());
     }
     assert_eq!(frozen.script().metadata_asked.len(), 1);
+}
+
+#[tokio::test]
+async fn the_program_is_told_once_that_the_answers_may_be_old() {
+    static REPORTED: Mutex<Vec<String>> = Mutex::new(Vec::new());
+    let lost = MockBroker::start().await;
+    lost.script().has_lost_cluster = true;
+    let builder = Client::builder([lost.address.to_string()]);
+    let client = builder.on_lost_cluster(|address| REPORTED.lock().push(address.to_owned())).connect().await.unwrap();
+    client.fetch_metadata(&[]).await.unwrap();
+    assert_eq!(*REPORTED.lock(), [lost.address.to_string()]);
 }
 
 #[tokio::test]

@@ -189,9 +189,9 @@ pub use read::{
     Subscription,
 };
 pub use reports::{
-    CertificateTroubles, CommittedOffsets, CommittedRanges, GroupLag, GroupName, GroupStream, KafkaGroupSize,
-    KeptGroup, PartitionUse, RATE_INTERVAL, RELEASE, ReplicaSizes, ReportTopic, ServerReport, ShownSetting,
-    StreamDetails, StreamUse, TrafficRates,
+    CommittedOffsets, CommittedRanges, ConfigTroubles, GroupLag, GroupName, GroupStream, KafkaGroupSize, KeptGroup,
+    PartitionUse, RATE_INTERVAL, RELEASE, ReplicaSizes, ReportTopic, ServerReport, ShownSetting, StreamDetails,
+    StreamUse, TrafficRates,
 };
 pub use requests::{
     AddPartitions, AlterStream, AppendBatches, BrokerDescription, CreateStream, DeleteStream, DiscardCopies,

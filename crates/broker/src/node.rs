@@ -31,7 +31,7 @@ use crate::link_service::LinkService;
 use crate::mqtt_connections::MqttConnections;
 use crate::peers::calls::{AskCommitted, Committed, OldestMessage, OldestTimes, ReadPosition};
 use crate::queue_state::ActiveQueues;
-use crate::reports::{CertificateTroubles, CommittedOffsets, CommittedRanges, ShownSetting};
+use crate::reports::{CommittedOffsets, CommittedRanges, ConfigTroubles, ShownSetting};
 use crate::streams::{LateRelay, LocalReplicas, Purpose};
 
 /// How long the lag of groups waits for the newest messages of its partitions, and how many it looks for at a time.
@@ -101,8 +101,8 @@ pub(crate) struct Node {
     pub(crate) compacted_archives: CompactedArchives,
     /// The settings for its reports; unset in tests and in the simulator.
     pub(crate) settings: OnceLock<Box<dyn Fn() -> Vec<ShownSetting> + Send + Sync>>,
-    /// Checks the certificates in use; unset in tests and in the simulator.
-    pub(crate) certificates: OnceLock<Box<dyn Fn() -> CertificateTroubles + Send + Sync>>,
+    /// Checks its configuration; unset in tests and in the simulator.
+    pub(crate) config_troubles: OnceLock<Box<dyn Fn() -> ConfigTroubles + Send + Sync>>,
     pub(crate) shared_tables: Arc<SharedTables>,
     /// Whether this run of the server has founded its cluster.
     pub(crate) has_founded: bool,

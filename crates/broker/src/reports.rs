@@ -96,10 +96,11 @@ pub struct ServerReport {
     pub offline: BTreeMap<(StreamId, PartitionId), String>,
 }
 
-/// What is wrong with the certificates that a server uses. Only the program around the broker knows them.
+/// What is wrong with a server's certificates and other files of its configuration. Only the program around the broker
+/// knows them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CertificateTroubles {
-    /// One line for each certificate. A warning begins with [`WARNING_PREFIX`](crate::WARNING_PREFIX).
+pub struct ConfigTroubles {
+    /// One line for each trouble. A warning begins with [`WARNING_PREFIX`](crate::WARNING_PREFIX).
     pub lines: Vec<String>,
     /// Whether clients refuse the server's certificate.
     pub is_refused_by_clients: bool,

@@ -4,6 +4,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
 use liftbridge_auth::Identity;
@@ -39,6 +40,7 @@ pub struct PeerTls {
     files: TlsFiles,
     listening: Arc<Tls>,
     calling: ArcSwap<ClientConfig>,
+    has_unknown_issuer: AtomicBool,
 }
 
 impl PeerTls {
@@ -50,7 +52,8 @@ impl PeerTls {
         let files = TlsFiles::from(files);
         let credentials = Credentials::read(&files)?;
         let calling = ArcSwap::new(calling(&credentials));
-        Ok(Self { listening: Arc::new(Tls::new(files.clone(), &credentials)?), files, calling })
+        let has_unknown_issuer = AtomicBool::new(has_unknown_issuer(&credentials));
+        Ok(Self { listening: Arc::new(Tls::new(files.clone(), &credentials)?), files, calling, has_unknown_issuer })
     }
 
     /// Reads the files again for new connections. The certificate must be for the server `id`.
@@ -64,7 +67,13 @@ impl PeerTls {
         let calling = calling(&credentials);
         self.listening.replace(&credentials)?;
         self.calling.store(calling);
+        self.has_unknown_issuer.store(has_unknown_issuer(&credentials), Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Whether none of this server's authorities has signed the certificate in use. Other servers may trust more.
+    pub fn has_unknown_issuer(&self) -> bool {
+        self.has_unknown_issuer.load(Ordering::Relaxed)
     }
 
     /// Checks whether other servers would accept the certificate. If `id` is given, the certificate must be for this
@@ -131,6 +140,13 @@ fn check_trust(files: &TlsFiles, credentials: &Credentials) -> Result<(), TlsErr
             Err(key_pair_error(files, &reason))
         }
     }
+}
+
+fn has_unknown_issuer(credentials: &Credentials) -> bool {
+    credentials.pair.chain().split_first().is_some_and(|(own, intermediates)| {
+        let checked = of_the_cluster(credentials).check(own, intermediates, &anywhere(), UnixTime::now());
+        checked == Err(Error::InvalidCertificate(CertificateError::UnknownIssuer))
+    })
 }
 
 /// The TLS settings for connections that this server makes.

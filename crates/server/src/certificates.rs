@@ -1,16 +1,25 @@
-//! Checks the periods of the certificates in use, for the cluster's health.
+//! Checks the certificates in use, for the cluster's health.
 //!
 //! Open connections outlive their certificates. Without this check, nothing shows until the next restart.
 
+use std::sync::Arc;
 use std::time::SystemTime;
 
-use liftbridge_broker::{CertificateTroubles, WARNING_PREFIX};
+use liftbridge_broker::{ConfigTroubles, WARNING_PREFIX};
 use liftbridge_listener::{Tls, Validity};
+use liftbridge_peer::PeerTls;
 
 const DAY_SECONDS: i64 = 24 * 60 * 60;
 /// How long before its end a certificate gets a warning. The packaged alert has the same period.
 const WARNING_DAYS: i64 = 14;
 const RENEW: &str = "renew it, and send the server SIGHUP";
+
+/// The certificates that a server shows to clients and to other servers.
+#[derive(Debug, Default)]
+pub(crate) struct Certificates {
+    pub(crate) client: Option<Arc<Tls>>,
+    pub(crate) peer: Option<Arc<PeerTls>>,
+}
 
 /// The periods of a server's certificates. `None` = it has no such certificate.
 #[derive(Clone, Copy, Debug, Default)]
@@ -20,23 +29,40 @@ struct Periods {
     client: Option<Validity>,
 }
 
-/// What is wrong now with the certificates for clients and for other servers.
-pub(crate) fn check(client: Option<&Tls>, peer: Option<&Tls>) -> CertificateTroubles {
-    let periods = Periods {
-        peer: peer.and_then(Tls::validity),
-        peer_authority: peer.and_then(Tls::issuer_validity),
-        client: client.and_then(Tls::validity),
-    };
-    troubles(periods, SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().cast_signed())
+impl Certificates {
+    /// What is wrong with them now.
+    pub(crate) fn check(&self) -> ConfigTroubles {
+        let peer = self.peer.as_deref().map(PeerTls::listening);
+        let periods = Periods {
+            peer: peer.as_deref().and_then(Tls::validity),
+            peer_authority: peer.as_deref().and_then(Tls::issuer_validity),
+            client: self.client.as_deref().and_then(Tls::validity),
+        };
+        let mut found = troubles(periods, SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().cast_signed());
+        if self.peer.as_deref().is_some_and(PeerTls::has_unknown_issuer) {
+            found.lines.push(format!(
+                "{WARNING_PREFIX}no authority in `clustering.tls.ca` has signed the certificate in \
+                 `clustering.tls.cert`, so other servers may refuse it after a restart"
+            ));
+        }
+        found
+    }
+
+    /// When each expires, in seconds since 1970, with its use: `client` or `peer`.
+    pub(crate) fn expiries(&self) -> impl Iterator<Item = (&'static str, i64)> {
+        let client = self.client.as_deref().and_then(Tls::expires_at);
+        let peer = self.peer.as_deref().and_then(|peer| peer.listening().expires_at());
+        [("client", client), ("peer", peer)].into_iter().filter_map(|(used_for, time)| Some((used_for, time?)))
+    }
 }
 
-fn troubles(periods: Periods, now: i64) -> CertificateTroubles {
+fn troubles(periods: Periods, now: i64) -> ConfigTroubles {
     let settings = [
         ("clustering.tls.cert", periods.peer),
         ("clustering.tls.ca", periods.peer_authority),
         ("tls.cert", periods.client),
     ];
-    CertificateTroubles {
+    ConfigTroubles {
         lines: settings.into_iter().filter_map(|(setting, validity)| line(setting, validity?, now)).collect(),
         is_refused_by_clients: periods.client.is_some_and(|it| !(it.starts_at..=it.expires_at).contains(&now)),
     }

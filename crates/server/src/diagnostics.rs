@@ -7,16 +7,19 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use liftbridge_broker::{Broker, CertificateTroubles, RELEASE, ShownSetting};
+use liftbridge_broker::{Broker, ConfigTroubles, RELEASE, ShownSetting};
 use liftbridge_diagnostics::Diagnostics;
-use liftbridge_listener::Tls;
 use metrics::{describe_gauge, gauge};
 use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 
+use crate::certificates::Certificates;
 use crate::config::Listed;
 use crate::logging::Log;
-use crate::{certificates, platform};
+use crate::platform;
+
+const REFUSED_RELOAD: &str = "a setting or file was refused after SIGHUP, so a restart may fail: correct what the \
+                              server's log names, and send SIGHUP again";
 
 /// This process.
 pub(crate) struct Process {
@@ -26,8 +29,7 @@ pub(crate) struct Process {
     /// The commit of its build, if that is known.
     pub(crate) revision: Option<&'static str>,
     data_directory: PathBuf,
-    /// Each with its use: `client` or `peer`.
-    certificates: Mutex<Vec<(&'static str, Arc<Tls>)>>,
+    certificates: Mutex<Certificates>,
     started_at: SystemTime,
     /// Whether the last reload has succeeded, and when it was. The start counts as one.
     reloaded: Mutex<(bool, SystemTime)>,
@@ -45,9 +47,9 @@ impl Process {
         Arc::new(Self { log, settings, revision, data_directory, certificates, started_at, reloaded })
     }
 
-    /// Shows from now on when this certificate expires.
-    pub(crate) fn watch_certificate(&self, used_for: &'static str, tls: Option<Arc<Tls>>) {
-        self.certificates.lock().extend(tls.map(|tls| (used_for, tls)));
+    /// Shows from now on when these certificates expire, and what is wrong with them.
+    pub(crate) fn watch_certificates(&self, certificates: Certificates) {
+        *self.certificates.lock() = certificates;
     }
 
     /// Gives the broker what only the process knows: its settings and its certificates.
@@ -55,13 +57,16 @@ impl Process {
         let process = Arc::clone(self);
         broker.admin().report_settings(move || process.settings());
         let process = Arc::clone(self);
-        broker.admin().report_certificates(move || process.check_certificates());
+        broker.admin().report_config_troubles(move || process.config_troubles());
     }
 
-    fn check_certificates(&self) -> CertificateTroubles {
-        let watched = self.certificates.lock();
-        let of = |wanted: &str| watched.iter().find(|(used_for, _)| *used_for == wanted).map(|(_, tls)| &**tls);
-        certificates::check(of("client"), of("peer"))
+    fn config_troubles(&self) -> ConfigTroubles {
+        let mut troubles = self.certificates.lock().check();
+        let (has_reload_succeeded, _) = *self.reloaded.lock();
+        if !has_reload_succeeded {
+            troubles.lines.push(REFUSED_RELOAD.to_owned());
+        }
+        troubles
     }
 
     pub(crate) fn note_reload(&self, has_succeeded: bool) {
@@ -101,8 +106,8 @@ impl Diagnostics for Process {
         describe_gauge!(BUILD, "Always 1. Its labels have the release and the commit.");
         gauge!(BUILD, "version" => RELEASE, "revision" => self.revision.unwrap_or("unknown")).set(1);
         describe_gauge!(EXPIRY, "When the certificate in use expires, in seconds since 1970, by use: client or peer.");
-        for (used_for, tls) in &*self.certificates.lock() {
-            tls.expires_at().inspect(|end| gauge!(EXPIRY, "use" => *used_for).set(*end as f64));
+        for (used_for, end) in self.certificates.lock().expiries() {
+            gauge!(EXPIRY, "use" => used_for).set(end as f64);
         }
         let seconds = |time: SystemTime| time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs_f64();
         let (has_succeeded, reloaded_at) = *self.reloaded.lock();

@@ -39,6 +39,7 @@ use tokio::runtime::{Builder, Runtime};
 use tracing::{info, warn};
 
 use crate::arguments::Arguments;
+use crate::certificates::Certificates;
 use crate::config::{Activity, Config, Listed};
 use crate::descriptors::{self, ConnectionShares, Protocols};
 use crate::diagnostics::Process;
@@ -152,8 +153,7 @@ async fn start_and_serve(prepared: Prepared, mut supervisor: Supervisor) -> Resu
     let mut lock = lock_data_directory(&config)?;
     let tls = config.tls.clone().map(Tls::load).transpose()?.map(Arc::new);
     let peers = PeerListener::bind(&config, shares.peers).await?;
-    process.watch_certificate("client", tls.clone());
-    process.watch_certificate("peer", peers.as_ref().and_then(PeerListener::tls));
+    process.watch_certificates(Certificates { client: tls.clone(), peer: peers.as_ref().and_then(PeerListener::tls) });
     let inspector = Inspector::new(metrics_page()?, Arc::clone(&process) as _);
     let mqtt = bind_mqtt(&config, tls.clone()).await?;
     let ApiListeners { server, http, registry } =

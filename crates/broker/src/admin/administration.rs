@@ -85,8 +85,8 @@ pub struct StorageTroubles {
     pub clock_trouble: Option<String>,
     /// Lines about what differs from the other servers: the clock, settings, and messages that only this one has.
     pub differences: Vec<String>,
-    /// Lines about certificates in use that are not valid, and warnings about those that expire soon.
-    pub certificates: Vec<String>,
+    /// Lines about its certificates, and about settings and files that it has refused.
+    pub config_troubles: Vec<String>,
     /// How the other troubles keep clients from working, one line each. No line names a stream.
     pub outages: Vec<String>,
     /// Why the broker is cut off from the network it is attached to; `None` = it is connected, or attached to no

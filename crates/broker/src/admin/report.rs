@@ -16,7 +16,7 @@ use crate::node::Node;
 use crate::peers::PeerError;
 use crate::peers::calls::{AskCommitted, AskReport};
 use crate::reports::{
-    CertificateTroubles, CommittedOffsets, GroupLag, PartitionUse, RATE_INTERVAL, RELEASE, ReportTopic, ServerReport,
+    CommittedOffsets, ConfigTroubles, GroupLag, PartitionUse, RATE_INTERVAL, RELEASE, ReportTopic, ServerReport,
     ShownSetting, StreamDetails, StreamUse,
 };
 use crate::streams::LocalStream;
@@ -48,9 +48,9 @@ impl AdminCalls<'_> {
         self.node.settings.get_or_init(|| Box::new(settings));
     }
 
-    /// Gives the broker a check of the certificates in use, for the cluster's health.
-    pub fn report_certificates(self, check: impl Fn() -> CertificateTroubles + Send + Sync + 'static) {
-        self.node.certificates.get_or_init(|| Box::new(check));
+    /// Gives the broker a check of its configuration, for the cluster's health.
+    pub fn report_config_troubles(self, check: impl Fn() -> ConfigTroubles + Send + Sync + 'static) {
+        self.node.config_troubles.get_or_init(|| Box::new(check));
     }
 
     /// Measures the rates of traffic until the broker is gone. Without this, reports have none.
@@ -193,7 +193,7 @@ impl AdminCalls<'_> {
             .chain(storage.schema_trouble)
             .chain(storage.link_trouble)
             .chain(storage.differences)
-            .chain(storage.certificates)
+            .chain(storage.config_troubles)
             .chain(of_archive)
             .collect()
     }

@@ -27,8 +27,8 @@ impl Node {
     pub(crate) fn storage_troubles(&self, page: TroubledPage, sees: impl Fn(&str) -> bool) -> StorageTroubles {
         let ReplicasInTrouble { mut offline, mut damaged } = self.replicas.replicas_in_trouble();
         let (offline_count, damaged_count) = (offline.len(), damaged.len());
-        let certificates = self.certificates.get().map(|check| check()).unwrap_or_default();
-        let refused = certificates.is_refused_by_clients.then(|| "clients cannot connect to it".to_owned());
+        let config_troubles = self.config_troubles.get().map(|check| check()).unwrap_or_default();
+        let refused = config_troubles.is_refused_by_clients.then(|| "clients cannot connect to it".to_owned());
         let outages = self.storage_outages(&offline).into_iter().chain(refused).collect();
         sort(&mut offline);
         damaged.retain(|replica| !replica.published_state().has_failed().0);
@@ -56,7 +56,7 @@ impl Node {
             link_trouble: self.link_trouble(),
             clock_trouble: self.replicas.host.clock_trouble(),
             differences,
-            certificates: certificates.lines,
+            config_troubles: config_troubles.lines,
             outages,
             network_trouble: self.external.get().and_then(|external| external.trouble()),
             offline_count,

@@ -183,7 +183,7 @@ pub(crate) async fn begin_node(
         access: AccessNotifier::default(),
         late_relay: LateRelay::default(),
         settings: OnceLock::new(),
-        certificates: OnceLock::new(),
+        config_troubles: OnceLock::new(),
         histories: Histories::default(),
         served_links: Default::default(),
         compacted_archives: Default::default(),

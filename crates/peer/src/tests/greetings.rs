@@ -235,6 +235,17 @@ async fn reloaded_certificates_are_used_for_connections_to_come() {
 }
 
 #[test]
+fn a_certificate_of_an_unknown_authority_is_taken_and_noted() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = Authority::new();
+    let tls = PeerTls::load(certified(directory.path(), "a", &cluster, &cluster)).unwrap();
+    assert!(!tls.has_unknown_issuer());
+    certified(directory.path(), "a", &Authority::new(), &cluster);
+    tls.reload(&id("a")).unwrap();
+    assert!(tls.has_unknown_issuer());
+}
+
+#[test]
 fn a_certificate_that_others_would_refuse_is_not_taken_into_use() {
     let (directory, cluster) = (tempfile::tempdir().unwrap(), Authority::new());
     let tls = PeerTls::load(certified(directory.path(), "a", &cluster, &cluster)).unwrap();

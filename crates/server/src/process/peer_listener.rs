@@ -63,8 +63,8 @@ impl PeerListener {
     }
 
     /// The certificates of the listener, if it has any.
-    pub(super) fn tls(&self) -> Option<Arc<liftbridge_listener::Tls>> {
-        self.tls.as_deref().map(PeerTls::listening)
+    pub(super) fn tls(&self) -> Option<Arc<PeerTls>> {
+        self.tls.clone()
     }
 
     /// Reads the certificates again. `None` if the listener has none.

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use liftbridge_tests::admin::admin;
 use liftbridge_tests::api::{Client, connect, metadata};
 use liftbridge_tests::server::{Options, Server, next_check, within};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair};
@@ -125,4 +126,26 @@ async fn sighup_without_tls_changes_nothing() {
     server.signal(Signal::HUP);
     assert!(metadata(&mut connect(&server).await).await.is_ok());
     server.stop().await;
+}
+
+#[tokio::test]
+async fn a_refused_reload_degrades_health_until_one_succeeds() {
+    let folder = TempDir::new().unwrap();
+    let file = folder.path().join("liftbridge.yaml");
+    fs::write(&file, "logging.level: info").unwrap();
+    let options = Options::default().with_argument(&format!("--config={}", file.display()));
+    let server = Server::start_with(&folder.path().join("data"), &options).await;
+    for (settings, code) in [("logging.level: loud", 1), ("logging.level: info", 0)] {
+        fs::write(&file, settings).unwrap();
+        server.signal(Signal::HUP);
+        let verdict = async {
+            loop {
+                match admin(&server, &["cluster", "health"]).await {
+                    ran if ran.code == code => break ran.stdout,
+                    _ => next_check().await,
+                }
+            }
+        };
+        assert_eq!(within("the verdict", verdict).await.contains("a restart may fail"), code == 1);
+    }
 }

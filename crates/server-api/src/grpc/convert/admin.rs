@@ -128,7 +128,7 @@ fn storage_troubles(troubles: StorageTroubles) -> v1::StorageTroubles {
             .chain(troubles.schema_trouble)
             .chain(troubles.link_trouble)
             .chain(troubles.differences)
-            .chain(troubles.certificates)
+            .chain(troubles.config_troubles)
             .collect(),
         offline: count(troubles.offline_count),
         damaged: count(troubles.damaged_count),

@@ -24,6 +24,9 @@ pub struct Cluster {
     /// Takes the place of `settings` once the cluster has accepted only the password after SASLprep.
     prepared: OnceLock<ClientSettings>,
     brokers: Mutex<BTreeMap<i32, HostPort>>,
+    /// The broker that [`Self::call_any`] asks first. One that is cut off closes its connections, and must not get the
+    /// next question again: its answers may be old.
+    last_answered: Mutex<Option<HostPort>>,
     idle: Mutex<HashMap<String, Vec<(Connection, Instant)>>>,
     /// Until when each broker may be silent for the whole time of a call, because it has been slow or has set a quota.
     slow_until: Mutex<HashMap<String, Instant>>,
@@ -46,6 +49,7 @@ impl Cluster {
             settings,
             prepared: OnceLock::new(),
             brokers: Mutex::default(),
+            last_answered: Mutex::default(),
             idle: Mutex::default(),
             slow_until: Mutex::default(),
         }
@@ -124,10 +128,17 @@ impl Cluster {
     /// When none does.
     pub async fn call_any<C: Call>(&self, request: &C) -> Result<C::Response, Trouble> {
         let mut last = Trouble::lasting("no address of a broker is given");
-        for broker in self.brokers().iter().chain(&self.settings.bootstrap) {
+        let mut brokers = self.brokers();
+        let last_answered = self.last_answered.lock().clone();
+        let first = brokers.iter().position(|broker| Some(broker) == last_answered.as_ref());
+        brokers.rotate_left(first.unwrap_or_default());
+        for broker in brokers.iter().chain(&self.settings.bootstrap) {
             match self.call(broker, request).await {
                 Err(trouble) if trouble.is_passing() => last = trouble,
-                outcome => return outcome,
+                outcome => {
+                    *self.last_answered.lock() = Some(broker.clone());
+                    return outcome;
+                }
             }
         }
         Err(last)

@@ -30,6 +30,10 @@ pub(crate) const PATTERNS_MAX: usize = 256;
 /// The most bytes of such a pattern. Any name fits with a `*` on each side of each character.
 const PATTERN_BYTES_MAX: usize = 512;
 
+fn lost_cluster() -> LinkError {
+    LinkError::unavailable("the source's server has lost its cluster")
+}
+
 impl Links {
     /// Describes the streams that fit a pattern, and that the caller may read.
     ///
@@ -41,7 +45,8 @@ impl Links {
         caller: &Caller,
         request: DescribeSourceRequest,
     ) -> Result<SourceDescription, LinkError> {
-        self.check_up_to_date()?;
+        // A takeover needs to know that its source still runs, and how far the partitions that are led here go.
+        if request.with_ends { self.check_ready() } else { self.check_up_to_date() }?;
         let cluster_id = self.broker.cluster_id();
         let version = self.local().version();
         let (patterns, names): (BTreeSet<_>, BTreeSet<_>) =
@@ -130,14 +135,11 @@ impl Links {
         self.local().check_level()
     }
 
-    /// Also fails while this server has lost its cluster. A link would take its old metadata for the source's, and miss
-    /// new streams, partitions and positions. After this refusal, the link asks the next server.
+    /// Also fails while this server's metadata may be out of date. A link would take it for the source's, and miss new
+    /// streams and partitions. After this refusal, the link asks the next server.
     fn check_up_to_date(&self) -> Result<(), LinkError> {
         self.check_ready()?;
-        if self.broker.has_lost_cluster() {
-            return Err(LinkError::unavailable("the source's server has lost its cluster"));
-        }
-        Ok(())
+        if self.broker.is_out_of_touch() { Err(lost_cluster()) } else { Ok(()) }
     }
 
     /// The other streams of the servers mean nothing in another cluster.

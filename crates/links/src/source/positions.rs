@@ -25,7 +25,11 @@ impl Links {
     /// When some cannot be read, unless the caller accepts that.
     #[boxed]
     pub async fn positions(&self, caller: &Caller, request: PositionsRequest) -> Result<PositionsResponse, LinkError> {
-        self.check_up_to_date()?;
+        self.check_ready()?;
+        // Current metadata is not enough, because other servers have the positions.
+        if self.broker.has_lost_cluster() {
+            return Err(super::lost_cluster());
+        }
         // These names go to all servers, so made-up ones are left out.
         let is_readable = |name: &String| caller.may(Need::on(Action::Subscribe, name)) && self.stream(name).is_some();
         let streams = request.streams.into_iter().filter(is_readable).collect();

@@ -8,7 +8,6 @@ import grpc
 import httpx
 import pytest
 from confluent_kafka import Producer
-
 from observing.clients import publish, publish_by_nats
 from server import DEADLINE, PLAIN_HTTP, wait_until
 
@@ -58,10 +57,14 @@ def test_each_protocol_counts_the_failures_of_the_server_and_no_mistake(new_clus
     def count(protocol, outcome):
         return server.metric(f'liftbridge_publishes_total{{protocol="{protocol}",outcome="{outcome}"}}')
 
+    def publish_is_counted(protocol, outcome, before):
+        clients[protocol]()
+        return count(protocol, outcome) > before
+
     def publish_until_counted(outcome):
-        for protocol, client in clients.items():
+        for protocol in clients:
             before = count(protocol, outcome)
-            wait_until(lambda: (client(), count(protocol, outcome) > before)[1], f"`{outcome}` of {protocol}")
+            wait_until(partial(publish_is_counted, protocol, outcome, before), f"`{outcome}` of {protocol}")
 
     assert [count(protocol, "failed") for protocol in PROTOCOLS] == [0] * 5
     publish_until_counted("ok")

@@ -4,7 +4,6 @@ from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 import pytest
-
 from guarded import WRONG_PASSWORD, basic, refusal
 from parts import free_port
 from server import run

@@ -133,7 +133,7 @@ async fn a_refused_reload_degrades_health_until_one_succeeds() {
     let folder = TempDir::new().unwrap();
     let file = folder.path().join("liftbridge.yaml");
     fs::write(&file, "logging.level: info").unwrap();
-    let options = Options::default().with_argument(&format!("--config={}", file.display()));
+    let options = Options::default().with_argument(format!("--config={}", file.display()));
     let server = Server::start_with(&folder.path().join("data"), &options).await;
     for (settings, code) in [("logging.level: loud", 1), ("logging.level: info", 0)] {
         fs::write(&file, settings).unwrap();

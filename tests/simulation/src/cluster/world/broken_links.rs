@@ -53,7 +53,7 @@ impl Outage {
 
     /// Whether some servers that all reach each other have a majority of the votes, and enough of these replicas.
     fn spares(&self, state: &ClusterState, stream: &Stream, partition: &Partition) -> bool {
-        let voters = Vec::from_iter(state.nodes().iter().filter(|(_, node)| node.voter).map(|(_, node)| &node.broker));
+        let voters = Vec::from_iter(voters(state));
         let minimum = partition.minimum_in_sync(stream.overrides.min_isr);
         [&BTreeSet::from([self.server]), &self.others].into_iter().any(|left_out| {
             let is_member = |id: &BrokerId| !left_out.contains(&server(id));
@@ -82,14 +82,24 @@ impl World {
         let spared = Vec::from_iter(self.client_partitions().into_iter().filter(is_spared));
 
         let began = self.now;
-        let settled_at = began + if outage.flapping.is_some() { FLAPPING_SETTLED } else { STANDSTILL_MAX };
+        let settling_time = if outage.flapping.is_some() { FLAPPING_SETTLED } else { STANDSTILL_MAX };
+        let mut settled_at = began + settling_time;
+        let mut has_vote_moved = false;
         let mut leaders = BTreeMap::new();
         while self.now < settled_at + REST {
             self.set_links(&outage, outage.is_down(self.now - began));
             self.publish_to_leaders(&spared)?;
             self.hold_for(PUBLISH_INTERVAL, |world, _| world.check_progress(&spared, began))?;
+            let present = self.agreed()?;
+            // Healing gives the vote of a fenced server to another one. That may be a better controller, which reaches
+            // the fenced server. So the leaderships may move once more.
+            if !has_vote_moved && voters(&present).any(|id| !voters(&state).any(|former| former == id)) {
+                has_vote_moved = true;
+                settled_at = self.now + settling_time;
+                leaders.clear();
+            }
             if self.now >= settled_at {
-                check_rest(&state, &self.agreed()?, &mut leaders)?;
+                check_rest(&state, &present, &mut leaders)?;
             }
         }
         self.count(if outage.flapping.is_some() { "links that came and went" } else { "links that stayed broken" });
@@ -151,6 +161,10 @@ impl World {
             None => Ok(()),
         }
     }
+}
+
+fn voters(state: &ClusterState) -> impl Iterator<Item = &BrokerId> {
+    state.nodes().iter().filter(|(_, node)| node.voter).map(|(_, node)| &node.broker)
 }
 
 fn partitions(state: &ClusterState) -> impl Iterator<Item = (PartitionKey, &Stream, &Partition)> {

@@ -72,7 +72,8 @@ impl<'a> Successors<'a> {
     /// The first of these that applies:
     ///
     /// 1. For a leader that lacks followers because of broken links, an in-sync or eligible replica that has enough.
-    /// 2. The preferred leader, unless it has more broken links than the leader.
+    /// 2. The preferred leader, unless it has more broken links than the leader. Here a link to a fenced broker counts
+    ///    too. Otherwise the leadership would come and go with that broker.
     /// 3. For a leader that is spared, any other in-sync replica. A stopping leader takes one in maintenance as its
     ///    last choice.
     /// 4. An in-sync replica with fewer broken links, because servers forward their clients' requests to the leader.
@@ -91,6 +92,7 @@ impl<'a> Successors<'a> {
         if let Some(preferred) = in_sync().find(|id| partition.replicas.first() == Some(*id))
             && is_welcome(preferred)
             && self.broken_count_at(preferred) <= own_broken_count
+            && self.missed_fenced_count_at(preferred) <= self.missed_fenced_count_at(leader)
         {
             return Some(preferred);
         }
@@ -122,6 +124,13 @@ impl<'a> Successors<'a> {
 
     fn broken_count_at(&self, id: &BrokerId) -> usize {
         self.broken_links.iter().filter(|link| link.ends_at(id)).count()
+    }
+
+    /// How many fenced brokers this one reports as unreachable. A dead broker counts alike for all.
+    fn missed_fenced_count_at(&self, id: &BrokerId) -> usize {
+        let brokers = &self.state.brokers;
+        let is_fenced = |missed: &&BrokerId| brokers.get(missed).is_some_and(|broker| broker.fenced);
+        brokers.get(id).map_or(0, |broker| broker.unreachable.iter().filter(is_fenced).count())
     }
 }
 
@@ -220,6 +229,20 @@ mod tests {
         cluster.report_unreachable("2", &["1"]);
         assert_eq!(settle(&mut cluster), 1);
         cluster.check("s", "3: 1 2 3 / 1 2 3");
+    }
+
+    #[test]
+    fn a_leadership_does_not_come_and_go_with_a_server_that_only_its_leader_reaches() {
+        let mut cluster = Cluster::with_links(4);
+        cluster.create("s", 1, 3);
+        cluster.report_unreachable("1", &["4"]);
+        cluster.report_unreachable("2", &["4"]);
+        assert_eq!(settle(&mut cluster), 1);
+        cluster.fence("4");
+        assert_eq!(settle(&mut cluster), 0);
+        cluster.report_unreachable("3", &["4"]);
+        assert_eq!(settle(&mut cluster), 1, "a server that is dead for all keeps no leadership away");
+        cluster.check("s", "1: 1 2 3 / 1 2 3");
     }
 
     #[test]

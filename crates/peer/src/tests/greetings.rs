@@ -240,7 +240,7 @@ fn a_certificate_of_an_unknown_authority_is_taken_and_noted() {
     let cluster = Authority::new();
     let tls = PeerTls::load(certified(directory.path(), "a", &cluster, &cluster)).unwrap();
     assert!(!tls.has_unknown_issuer());
-    certified(directory.path(), "a", &Authority::new(), &cluster);
+    certified(directory.path(), "a", &Authority::named("another"), &cluster);
     tls.reload(&id("a")).unwrap();
     assert!(tls.has_unknown_issuer());
 }

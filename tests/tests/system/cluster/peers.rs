@@ -5,7 +5,7 @@ use std::process::Stdio;
 use liftbridge_tests::admin::admin;
 use liftbridge_tests::api::{connect, stream, wire};
 use liftbridge_tests::cluster::Cluster;
-use liftbridge_tests::server::{Options, Output, Server, command, within};
+use liftbridge_tests::server::{Options, Output, Server, command, next_check, within};
 use tempfile::TempDir;
 
 #[tokio::test]
@@ -55,7 +55,12 @@ async fn a_server_that_lost_its_disk_is_let_in_again_once_the_dead_one_is_remove
     let request = wire::CreateStreamRequest { replication_factor: 3, ..stream("kept") };
     connect(cluster.members[0].running()).await.create_stream(request).await.expect("the stream can be created");
     cluster.member("node-2").kill().await;
-    cluster.until("a smaller set", "node-0", "kept", |partition| partition.isr.len() == 2).await;
+    within("a fenced server", async {
+        while !admin(cluster.members[0].running(), &["cluster", "members"]).await.stdout.contains("fenced") {
+            next_check().await;
+        }
+    })
+    .await;
 
     let refusal = cluster.member("node-2").restart_without_data().await.expect_err("a lost disk is not believed");
     assert!(refusal.stderr.contains("liftbridge-admin cluster remove node-2"), "{}", refusal.stderr);

@@ -165,6 +165,6 @@ async fn the_number_of_workers_is_unknown_while_their_leader_does_not_answer() {
     }
     let described = run(other, "queues describe billing").await;
     assert!(described.lines().any(|line| line.starts_with("members") && line.ends_with("unknown")), "{described}");
-    let row = described.lines().find(|line| line.starts_with("orders")).expect("a row for the partition");
+    let row = described.lines().find(|line| line.trim_start().starts_with("orders")).expect("a row for the partition");
     assert_eq!(row.split_whitespace().nth(3), Some("?"), "the column `GIVEN` of {described}");
 }

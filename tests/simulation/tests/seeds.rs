@@ -17,10 +17,8 @@ const ONCE_BROKEN: &[(u64, u64)] = &[(24, 220)];
 const CLUSTER_SEEDS: u64 = 20;
 const CLUSTER_STEPS: u64 = 300;
 
-/// Few seeds reach this case, and any change of the servers changes which. So short runs are added until one does.
-const RARE_CASE: &str = "partitions that waited for lost records";
-const SHORT_RUNS_MAX: u64 = 40;
-const SHORT_RUN_STEPS: u64 = 40;
+/// Few seeds reach some cases, and any change of the servers changes which. So seeds are added until enough do.
+const CLUSTER_SEEDS_MAX: u64 = 40;
 
 #[track_caller]
 fn check(seed: u64, steps: u64) -> Summary {
@@ -93,7 +91,7 @@ const CLUSTER_COUNTS_MIN: &[(&str, u64)] = &[
     ("files deleted", 10),
     ("files set back", 10),
     ("directories set back", 5),
-    (RARE_CASE, 1),
+    ("partitions that waited for lost records", 1),
     ("transactions committed", 50),
     ("transactions committed in a shared epoch", 20),
     ("transactions aborted by their producer", 30),
@@ -146,11 +144,11 @@ fn no_seed_of_a_cluster_breaks_a_rule() {
     let (mut sum, later) = (check_world("cluster", 0, half), later.join().unwrap());
     assert_ne!(sum.fingerprint, later.fingerprint, "other seeds are other runs");
     sum.add(later);
-    for seed in CLUSTER_SEEDS..CLUSTER_SEEDS + SHORT_RUNS_MAX {
-        if sum.count(RARE_CASE) > 0 {
+    for seed in CLUSTER_SEEDS..CLUSTER_SEEDS_MAX {
+        if CLUSTER_COUNTS_MIN.iter().all(|&(name, least)| sum.count(name) >= least) {
             break;
         }
-        sum.add(check_steps("cluster", seed, 1, SHORT_RUN_STEPS));
+        sum.add(check_world("cluster", seed, 1));
     }
     for &(name, least) in CLUSTER_COUNTS_MIN {
         assert!(sum.count(name) >= least, "the runs reach too few of `{name}`:\n{sum}");

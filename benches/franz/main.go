@@ -1,8 +1,8 @@
-// Command franz drives any server of Kafka's protocol with franz-go, for `cargo xtask bench versus`.
+// Command franz drives any server of Kafka's protocol with franz-go, for `cargo xtask bench versus` and `neighbours`.
 //
-// Each call does one step: create, publish, read or delete. The steps publish and read print one line with the
+// Each call does one step: create, configure, publish, read or delete. The steps publish and read print one line with the
 // seconds, the messages, the bytes and the requests. The time begins when the clients are connected. With a rate,
-// publish adds the median and the 99th percentile of the waits for an ack, in seconds.
+// publish adds the median, the 99th percentile and the longest of the waits for an ack, in seconds.
 package main
 
 import (
@@ -13,6 +13,8 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -42,15 +44,19 @@ var (
 	batchBytes = flag.Int("batch-bytes", 1_000_000, "most bytes of a batch")
 	messages   = flag.Int("messages", 0, "number of messages")
 	rate       = flag.Int("rate", 0, "messages a second, sent without lingering; 0 = as many as possible")
+	keys       = flag.Int("keys", 0, "number of different keys; 0 = messages have none")
+	config     = flag.String("config", "", "NAME=VALUE of a topic config, for create and configure")
 	size       = flag.Int("size", 256, "bytes of a message")
 )
 
 func main() {
 	flag.Parse()
-	steps := map[string]func(context.Context) error{"create": create, "publish": publish, "read": read, "delete": remove}
+	steps := map[string]func(context.Context) error{
+		"create": create, "configure": configure, "publish": publish, "read": read, "delete": remove,
+	}
 	step, known := steps[flag.Arg(0)]
 	if !known {
-		fmt.Fprintln(os.Stderr, "usage: franz [flags] create|publish|read|delete")
+		fmt.Fprintln(os.Stderr, "usage: franz [flags] create|configure|publish|read|delete")
 		os.Exit(2)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), stepTimeMax)
@@ -91,6 +97,9 @@ func create(ctx context.Context) error {
 	if *flushed {
 		wanted.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "flush.messages", Value: kmsg.StringPtr("1")}}
 	}
+	if name, value, found := strings.Cut(*config, "="); found {
+		wanted.Configs = append(wanted.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
+	}
 	request := kmsg.NewPtrCreateTopicsRequest()
 	request.Topics = append(request.Topics, wanted)
 	answer, err := request.RequestWith(ctx, client)
@@ -107,6 +116,32 @@ func create(ctx context.Context) error {
 	return publishFirstRecords(ctx)
 }
 
+func configure(ctx context.Context) error {
+	client, err := connect(ctx)
+	if err != nil {
+		return err
+	}
+	name, value, _ := strings.Cut(*config, "=")
+	resource := kmsg.NewIncrementalAlterConfigsRequestResource()
+	resource.ResourceType, resource.ResourceName = kmsg.ConfigResourceTypeTopic, *topic
+	resource.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}}
+	request := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	request.Resources = append(request.Resources, resource)
+	answer, err := request.RequestWith(ctx, client)
+	if err != nil {
+		return err
+	}
+	return kerr.ErrorForCode(answer.Resources[0].ErrorCode)
+}
+
+// keyOf gives the key of the message with this number.
+func keyOf(message int) []byte {
+	if *keys == 0 {
+		return nil
+	}
+	return strconv.AppendInt(nil, int64(message%*keys), 10)
+}
+
 // publishFirstRecords gives each partition a record without a value. Liftbridge creates a partition's files with its
 // first record, and Kafka with the topic. That work must not count as publishing for either.
 func publishFirstRecords(ctx context.Context) error {
@@ -116,7 +151,7 @@ func publishFirstRecords(ctx context.Context) error {
 	}
 	records := make([]*kgo.Record, *partitions)
 	for number := range records {
-		records[number] = &kgo.Record{Topic: *topic, Partition: int32(number)}
+		records[number] = &kgo.Record{Topic: *topic, Partition: int32(number), Key: keyOf(number)}
 	}
 	return client.ProduceSync(ctx, records...).FirstErr()
 }
@@ -204,7 +239,7 @@ func publishShare(ctx context.Context, client *kgo.Client, pool []byte, producer
 				acked(record, err)
 			}
 		}
-		client.Produce(ctx, &kgo.Record{Value: pool[place : place+*size]}, done)
+		client.Produce(ctx, &kgo.Record{Key: keyOf(message), Value: pool[place : place+*size]}, done)
 	}
 	if err := client.Flush(ctx); err != nil {
 		return err
@@ -257,7 +292,8 @@ func report(begun time.Time, count, bytes int, waits []time.Duration) {
 	// In the first fifth, the clients look up the partitions.
 	if waits = waits[len(waits)/5:]; len(waits) > 0 {
 		slices.Sort(waits)
-		figures = append(figures, waits[len(waits)/2].Seconds(), waits[len(waits)*99/100].Seconds())
+		figures = append(figures, waits[len(waits)/2].Seconds(), waits[len(waits)*99/100].Seconds(),
+			waits[len(waits)-1].Seconds())
 	}
 	fmt.Println(figures...)
 }

@@ -14,7 +14,7 @@ use crate::publish::{publish_during, publish_from_all};
 use crate::table::{Bound, Row, Unit};
 use crate::{Failure, Scale, directory};
 
-const MOVED: &str = "moved";
+pub(crate) const MOVED: &str = "moved";
 const MEBIBYTE: u64 = 1024 * 1024;
 const LIMIT_BYTES_PER_SECOND: u64 = 8 * MEBIBYTE;
 const ROUNDS_MAX: usize = 3;
@@ -69,7 +69,7 @@ async fn moved_partition(client: &Client) -> Result<PartitionInfo, Failure> {
 }
 
 /// Moves the only replica to another server. Returns how long that took.
-async fn move_away(client: &Client) -> Result<Duration, Failure> {
+pub(crate) async fn move_away(client: &Client) -> Result<Duration, Failure> {
     let before = moved_partition(client).await?;
     let mut servers = client.fetch_metadata(&[MOVED]).await?.brokers.into_iter().map(|broker| broker.id);
     let target = vec![servers.find(|id| !before.replicas.contains(id)).ok_or("there is no other server")?];

@@ -151,6 +151,15 @@ impl ServerProcess {
         Self::start(command)
     }
 
+    /// Starts this `liftbridged` with a listener for Kafka clients, and with these lines in its file of settings.
+    pub(crate) fn configured(program: &Path, data: &Path, settings: &str) -> Result<Self, Failure> {
+        let file = data.with_extension("yaml");
+        fs::write(&file, format!("logging.level: error\n{settings}"))?;
+        let mut command = command_of(program, data, &Options::default()).into_std();
+        command.args(["--kafka-listen", "127.0.0.1:0", "--config"]).arg(file);
+        Self::start(command)
+    }
+
     /// Starts the program that receives a plain copy of files.
     pub(crate) fn file_receiver(file: &Path) -> Result<Self, Failure> {
         let mut command = Command::new(directory::binaries()?.join("file-receiver"));

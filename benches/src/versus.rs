@@ -13,7 +13,6 @@ mod kafka;
 mod liftbridge;
 mod limits;
 mod load;
-mod markdown;
 mod proc_files;
 mod ratio;
 mod report;

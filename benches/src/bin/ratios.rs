@@ -6,10 +6,11 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, ValueEnum};
 use liftbridge_benches::{
-    Failure, Scale, Table, VersusArguments, measure_builds, measure_cluster, measure_compaction, measure_cursors,
-    measure_groups, measure_grpc, measure_idempotence, measure_idle, measure_links, measure_log, measure_misbehaving,
-    measure_moves, measure_mqtt, measure_nats, measure_planner, measure_publish, measure_queues, measure_recovery,
-    measure_schemas, measure_stored_forms, measure_subjects, measure_versus,
+    Failure, NeighboursArguments, Scale, Table, VersusArguments, measure_builds, measure_cluster, measure_compaction,
+    measure_cursors, measure_groups, measure_grpc, measure_idempotence, measure_idle, measure_links, measure_log,
+    measure_misbehaving, measure_moves, measure_mqtt, measure_nats, measure_neighbours, measure_planner,
+    measure_publish, measure_queues, measure_recovery, measure_schemas, measure_stored_forms, measure_subjects,
+    measure_versus,
 };
 
 /// What can be measured.
@@ -88,12 +89,17 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     Versus(VersusArguments),
+    Neighbours(NeighboursArguments),
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let outcome = match &arguments.command {
         Some(Command::Versus(versus)) => compare(versus).map(|()| true),
+        Some(Command::Neighbours(neighbours)) => measure_neighbours(neighbours).map(|report| {
+            print!("{report}");
+            true
+        }),
         None => run(&arguments).map(|table| {
             print!("{table}");
             table.passes() || !arguments.check

@@ -138,7 +138,7 @@ impl Franz {
             let costs = RequestCosts::of(&remarks, requests.parse()?);
             self.request_costs = Some(costs.ok_or_else(|| format!("`perf` has not counted all events: {remarks}"))?);
         }
-        if let [median, percentile_99] = waits {
+        if let [median, percentile_99, _longest] = waits {
             self.ack_waits = Some(AckWaits { median: median.parse()?, percentile_99: percentile_99.parse()? });
         }
         Ok(Duration::try_from_secs_f64(seconds.parse()?)?)

@@ -2,8 +2,8 @@
 
 use serde::Serialize;
 
+use crate::markdown::figure;
 use crate::versus::chart::Bar;
-use crate::versus::markdown::figure;
 use crate::versus::rounds::{Rounds, Sample};
 use crate::versus::spread::Spread;
 

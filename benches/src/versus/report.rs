@@ -5,12 +5,12 @@ use std::fmt;
 use serde::Serialize;
 
 use crate::figures::to_f64;
+use crate::markdown::{figure, write_table};
 use crate::versus::chart::Chart;
 use crate::versus::contender::{AckWaits, Durability};
 use crate::versus::counters::Usage;
 use crate::versus::limits::{LimitRates, NAMES};
 use crate::versus::load::Load;
-use crate::versus::markdown::{figure, write_table};
 use crate::versus::ratio::{Pair, Ratio};
 use crate::versus::request_costs::RequestCosts;
 use crate::versus::rounds::{Rounds, Sample, Series, Work};

@@ -6,7 +6,7 @@ use std::process::Command;
 use serde::Serialize;
 
 use crate::figures::to_f64;
-use crate::versus::markdown::figure;
+use crate::markdown::figure;
 use crate::versus::spread::Spread;
 
 const SYSTEM_CALLS: &str = "raw_syscalls:sys_enter";

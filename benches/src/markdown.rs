@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// Writes a table. The first column is text, the others are aligned to the right.
-pub(super) fn write_table<const N: usize>(
+pub(crate) fn write_table<const N: usize>(
     f: &mut fmt::Formatter<'_>,
     head: [&str; N],
     rows: &[[String; N]],
@@ -28,7 +28,7 @@ pub(super) fn write_table<const N: usize>(
 }
 
 /// The number with three digits that count, and with commas between thousands.
-pub(super) fn figure(value: f64) -> String {
+pub(crate) fn figure(value: f64) -> String {
     let rounded = format!("{value:.2e}").parse().unwrap_or(value);
     let decimals = match rounded {
         large if large >= 100.0 => 0,

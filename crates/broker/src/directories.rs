@@ -9,8 +9,9 @@
 //! The id gives a new stream of an old name another directory. A directory is removed only after the deletion of its
 //! stream was committed. So a half-removed stream is never mistaken for a whole one: this server never opens the
 //! directory of a deleted id, and the metadata does not forget the deletion before the directory is gone. The
-//! partitions' directories are removed first, each when its log is closed. The rest of the stream's directory is
-//! renamed before it is removed, so that its name on the volume shows that it is not a stream any more.
+//! partitions' directories are removed first, each when its log is closed, unless publishers need the disk. The rest of
+//! the stream's directory is renamed before it is removed. From then on its name shows that it is not a stream any
+//! more, so the metadata may forget the deletion, and the removal may take its time.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -60,19 +61,20 @@ pub(crate) fn of_partition(id: StreamId, name: &StreamName, partition: Partition
     format!("{ROOT}/{id}-{name}/{partition}")
 }
 
-/// Removes the directory of a deleted stream. It is no error if the directory does not exist.
-pub(crate) fn remove_stream(volume: &dyn Volume, id: StreamId, name: &StreamName) -> io::Result<()> {
+/// Durably marks the directory of a deleted stream as garbage, and returns its new path. It is no error if the
+/// directory does not exist.
+pub(crate) fn mark_deleted(volume: &dyn Volume, id: StreamId, name: &StreamName) -> io::Result<String> {
     let deleted = format!("{ROOT}/{DELETED_PREFIX}{id}-{name}");
     // If a crash interrupted an earlier removal, its rest would block the rename.
     volume.remove_directory(&deleted)?;
     volume.rename_directory(&format!("{ROOT}/{id}-{name}"), &deleted)?;
-    volume.remove_directory(&deleted)
+    Ok(deleted)
 }
 
 /// Removes the directories of deleted streams. Returns the streams of which files are left.
 pub(crate) fn remove_streams(volume: &dyn Volume, mut deleted: Vec<DeletedStream>) -> Vec<DeletedStream> {
     deleted.retain(|DeletedStream { id, name }| {
-        let removed = remove_stream(volume, *id, name);
+        let removed = mark_deleted(volume, *id, name).and_then(|path| volume.remove_directory(&path));
         if let Err(error) = &removed {
             tracing::warn!(stream = %name, %error, "a deleted stream's files were not removed; it is tried again");
         }

@@ -16,36 +16,38 @@
 mod covered_files;
 mod entry;
 mod guard;
+mod pacing;
 mod patched;
 mod paths;
 mod replay;
 mod rounds;
 mod sealed_files;
+mod settling;
 mod side_by_side;
 mod stored;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
+pub use pacing::{Pacing, StepSize};
 pub use paths::JOURNAL_DIRECTORY;
 pub use side_by_side::SideBySide;
 pub use stored::JournalContent;
 
 use crate::commit_log::PendingSync;
-use crate::error::{LogError, Shortage};
-use crate::journal::covered_files::{CoveredFiles, DueSync, Need};
+use crate::error::LogError;
+use crate::journal::covered_files::CoveredFiles;
 use crate::journal::entry::{Entry, ShortBytes};
 use crate::journal::guard::GuardedDirectory;
 use crate::journal::paths::path_parts;
-use crate::journal::replay::{Kept, replay};
 use crate::journal::rounds::{EncodedEntry, Layout, Round, RoundOutcome, RoundWriter};
-use crate::journal::sealed_files::{Disposal, SealedFiles};
+use crate::journal::sealed_files::SealedFiles;
 use crate::storage::{Storage, Volume};
 
 /// The most bytes of one round. Beyond them, logs sync their own files.
@@ -115,6 +117,8 @@ pub struct Journal {
     side_by_side: SideBySide,
     /// Locked while the journal is being settled.
     sealed: Mutex<SealedFiles>,
+    /// How many threads wait for that lock. A paced settling must not rest meanwhile.
+    waiting_count: AtomicUsize,
     /// Locked while a round is written. Lock `sealed` before it, and `state` after it.
     writer: Mutex<RoundWriter>,
     /// Never locked during I/O.
@@ -136,14 +140,6 @@ struct State {
     must_settle: bool,
     /// Why a round was not written. The journal takes no entries until it has been settled.
     failure: Option<LogError>,
-}
-
-/// What went wrong although the journal was settled.
-struct Settled {
-    /// The files whose entries could not be written back.
-    kept: BTreeMap<String, Kept>,
-    /// Why a round had failed.
-    round_failure: Option<LogError>,
 }
 
 /// A sync whose bytes are in the journal's next round.
@@ -224,6 +220,7 @@ impl Journal {
             options: JournalOptions { settle_bytes, ..options },
             side_by_side,
             sealed: Mutex::new(SealedFiles::new(sealed)),
+            waiting_count: AtomicUsize::new(0),
             writer: Mutex::new(RoundWriter::new(storage, next, spares)),
             state: Mutex::new(state),
         });
@@ -282,46 +279,6 @@ impl Journal {
         Some(JournaledSync { journal: Arc::clone(self), round, sync: sync.duplicate() })
     }
 
-    /// Whether [`Journal::maintain`] or [`Journal::settle`] should settle the journal, because it is large, could not
-    /// be written, or keeps a removed file open.
-    pub fn is_due(&self) -> bool {
-        let state = self.state.lock();
-        let due_bytes = match state.layout {
-            Layout::SingleUse => self.options.settle_bytes,
-            // Settling costs a sync for each log. So it comes later if there are many, and few need only a small ring.
-            Layout::Ring { file_bytes, ring_bytes } => (state.covered.len() as u64)
-                .saturating_mul(self.options.log_sync_bytes)
-                .clamp(file_bytes, ring_bytes / 2),
-        };
-        // The bytes of a settling that has failed still fill the journal.
-        let bytes = state.bytes + state.round.bytes() + if self.sealed.is_locked() { 0 } else { state.sealed_bytes };
-        bytes >= due_bytes || state.failure.is_some() || state.must_settle
-    }
-
-    /// Whether [`Journal::maintain`] has anything to do.
-    pub fn needs_maintenance(&self) -> bool {
-        self.is_due() || self.state.lock().covered.has_due()
-    }
-
-    /// Settles the journal if that [is due](Journal::is_due), but keeps the files of a ring for their next use.
-    /// Otherwise it syncs the files of the logs that have many new entries, or were [released](Journal::release).
-    /// Blocks.
-    ///
-    /// # Errors
-    /// As [`Journal::settle`].
-    pub fn maintain(&self) -> Result<(), LogError> {
-        let is_due = self.is_due();
-        let mut sealed = self.sealed.lock();
-        if !is_due {
-            let syncs = self.state.lock().covered.take_due();
-            self.sync_logs(syncs);
-            if !self.state.lock().must_settle {
-                return Ok(());
-            }
-        }
-        self.settle_sealed(&mut sealed)?.round_failure.map_or(Ok(()), Err)
-    }
-
     /// Has [`Journal::maintain`] sync and close the files of the log in `directory`. Call this after parking the log.
     pub fn release(&self, directory: &str) {
         self.state.lock().covered.make_due(directory);
@@ -343,100 +300,9 @@ impl Journal {
         self.state.lock().covered.give_up_missing(is_wanted)
     }
 
-    /// Syncs the files that have entries so far, and removes these entries, with all old bytes in a ring. Blocks.
-    /// Other threads can add entries and write rounds meanwhile.
-    ///
-    /// # Errors
-    /// When the journal's own files cannot be read, written or removed, also in a round since the last call. Nothing is
-    /// lost: an entry stays in the journal until its bytes are durable in their own file. If a log's file fails, that
-    /// log gets the error at its next sync or opening.
-    pub fn settle(&self) -> Result<(), LogError> {
-        let mut sealed = self.sealed.lock();
-        sealed.disposal = Disposal::Remove;
-        self.settle_sealed(&mut sealed)?.round_failure.map_or(Ok(()), Err)
-    }
-
     /// Whether the file at `path` has an entry with bytes at or after `position`.
     fn has_entries_from(&self, path: &str, position: u64) -> bool {
         self.state.lock().covered.reaching(path, position).is_some()
-    }
-
-    /// Settles the journal if a file `is_in_the_way`. Fails if one still is.
-    fn make_way(&self, is_in_the_way: impl Fn(&CoveredFiles) -> Option<Arc<str>>) -> io::Result<()> {
-        let in_the_way = || is_in_the_way(&self.state.lock().covered);
-        if in_the_way().is_none() {
-            return Ok(());
-        }
-        let mut sealed = self.sealed.lock();
-        // Many logs may wait here after a change of leaders. The first one settles the journal for all of them.
-        if in_the_way().is_none() {
-            return Ok(());
-        }
-        let settled = self.settle_sealed(&mut sealed);
-        let Some(path) = in_the_way() else { return Ok(()) };
-        let cause = settled.map_or_else(Some, |mut settled| settled.kept.remove(&*path).and_then(Kept::into_error));
-        Err(match cause {
-            None => io::Error::other("the journal has entries for this file"),
-            // Only the system's own code shows this shortage.
-            Some(cause) if cause.shortage() == Some(Shortage::Files) => cause.source,
-            Some(cause) => io::Error::new(cause.source.kind(), cause.to_string()),
-        })
-    }
-
-    fn settle_sealed(&self, sealed: &mut SealedFiles) -> Result<Settled, LogError> {
-        let (sealed_end, round_failure) = {
-            let mut writer = self.writer.lock();
-            self.write_round(&mut writer);
-            sealed.numbers.extend(writer.seal());
-            let mut state = self.state.lock();
-            // A file that has failed is never used again, and a full disk needs the room.
-            if state.layout == Layout::SingleUse || state.failure.is_some() {
-                sealed.disposal = Disposal::Remove;
-            }
-            // This cannot wait, or the next round would take a spare with old messages.
-            if sealed.disposal == Disposal::Remove {
-                sealed.loose_spares.append(&mut writer.spares);
-            }
-            state.sealed_bytes += std::mem::take(&mut state.bytes);
-            state.must_settle = false;
-            debug_assert!(sealed.numbers.iter().all(|number| *number < writer.number()), "a sealed file gets no round");
-            (writer.number(), state.failure.take())
-        };
-        let syncs = self.state.lock().covered.take_all();
-        self.sync_logs(syncs);
-        let storage = self.volume.directory(JOURNAL_DIRECTORY);
-        let unwritten = self.state.lock().covered.needing(|need| matches!(need, Need::Rewrite));
-        let kept = replay(&*self.volume, &sealed.numbers, &unwritten, self.side_by_side)?;
-        for path in &unwritten {
-            match kept.get(&**path) {
-                None => self.state.lock().covered.note_need(path, Need::Nothing, sealed_end),
-                Some(Kept::LogIsGone) => self.state.lock().covered.note_need(path, Need::ItsLog, sealed_end),
-                Some(Kept::Failed(_)) => {}
-            }
-        }
-        let staying = self.state.lock().covered.needing(|need| matches!(need, Need::Rewrite | Need::ItsLog));
-        let spares = sealed.keep_only(&*storage, staying)?;
-        self.writer.lock().spares.extend(spares);
-        let mut state = self.state.lock();
-        state.sealed_bytes = 0;
-        state.covered.forget_settled(sealed_end);
-        Ok(Settled { kept, round_failure })
-    }
-
-    /// The caller has locked `sealed`, so none of these files is cut or replaced meanwhile.
-    fn sync_logs(&self, syncs: Vec<DueSync>) {
-        debug_assert!(self.sealed.is_locked(), "files are synced only while none can be cut or replaced");
-        side_by_side::for_each(self.side_by_side, syncs, |due| {
-            let outcome = due.sync.run();
-            let mut state = self.state.lock();
-            match outcome {
-                Ok(()) => state.covered.note_synced(&due),
-                Err(error) => {
-                    state.covered.note_failed_sync(&due.path, &error);
-                    state.must_settle = true;
-                }
-            }
-        });
     }
 
     /// Writes and syncs the entries that wait.

@@ -137,7 +137,9 @@ pub use encryption::{
 pub use error::{AppendError, KeyFileError, LogError, OpenError, ReadError, Shortage, TimeLookupError};
 pub use foreign_files::{has_go_metadata, is_foreign_log};
 pub use group_commit::GroupCommitLog;
-pub use journal::{JOURNAL_DIRECTORY, Journal, JournalContent, JournalOptions, JournaledSync, SideBySide};
+pub use journal::{
+    JOURNAL_DIRECTORY, Journal, JournalContent, JournalOptions, JournaledSync, Pacing, SideBySide, StepSize,
+};
 pub use known_damage::{DamageNote, KNOWN_DAMAGE};
 pub use liftbridge_types::{
     Codec, Compression, Damage, Header, InvalidCompression, LeaderEpoch, Offset, StreamCompression, SyncPolicy,

@@ -259,6 +259,12 @@ impl Partition {
         self.command(Command::Delete)
     }
 
+    /// Call this after [`Self::delete`], once its directory is gone or has another name. The journal then erases what
+    /// it still has of the log.
+    pub fn on_directory_gone(&self) {
+        self.context.server.settler.on_log_removed(&self.context.directory);
+    }
+
     /// Finishes what is queued, then closes its files cleanly. Later publishes are refused with `ShuttingDown`.
     pub fn shutdown(self: &Arc<Self>) -> Completion {
         self.command(Command::Shutdown)

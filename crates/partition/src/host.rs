@@ -18,9 +18,10 @@ use crate::clock::Clock;
 use crate::errors::SubscribeError;
 use crate::files::{FREE_INODES_MIN, KeptCopy, KnownLogs, ServerShortage, clean_stop};
 use crate::host_config::HostConfig;
-use crate::housekeeping::{CompactionPass, ScrubPass};
+use crate::housekeeping::{CompactionPass, Pace, ScrubPass};
 use crate::metrics::{Metrics, as_gauge};
 use crate::move_throttle::{AgreedCopies, MoveTraffic};
+use crate::pacing::Pacer;
 use crate::partition::Partition;
 use crate::producers::{AgreedProducers, ProducerMemoryUse};
 use crate::replica::{LeaseChange, MetadataRequests, request_queue};
@@ -32,12 +33,17 @@ use crate::write::{Admission, Settler, StreamPolicy, SyncJob};
 /// The journal's ring takes at most the size of the disk, divided by this.
 const RING_DISK_DIVISOR: u64 = 20;
 
+/// So many duties run side by side while the journal is idle, or when they have become urgent.
+const HOUSEKEEPERS_MAX: usize = 8;
+
 /// Runs the partitions of a server.
 #[derive(Debug)]
 pub struct PartitionHost {
     /// What the partitions share.
     pub(crate) server: Arc<ServerResources>,
     pub(crate) workers: Arc<Workers<dyn LogJob>>,
+    pub(crate) file_workers: Workers<dyn LogJob>,
+    pub(crate) housekeepers: Workers<dyn LogJob>,
     pub(crate) journal_commit: Arc<JournalCommit>,
     pub(crate) syncers: Workers<SyncJob>,
     pub(crate) active: Arc<ActivePartitions>,
@@ -63,7 +69,10 @@ pub struct SharedFiles {
 
 /// The threads that do the work of partitions.
 struct Pools {
+    pacer: Arc<Pacer>,
     settler: Settler,
+    file_workers: Workers<dyn LogJob>,
+    housekeepers: Workers<dyn LogJob>,
     syncers: Workers<SyncJob>,
     workers: Workers<dyn LogJob>,
     compactors: Workers<CompactionPass>,
@@ -93,8 +102,12 @@ impl PartitionHost {
     pub(crate) fn without_timer(config: &HostConfig, files: SharedFiles, clock: Arc<dyn Clock>) -> Arc<Self> {
         // The connections need the other half.
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let pacer = Pacer::new(Arc::clone(&clock), Arc::clone(&config.volume));
         let pools = Pools {
-            settler: Settler::new(files.journal, Arc::clone(&clock), Workers::named("settler", 1)),
+            settler: Settler::new(files.journal, Arc::clone(&clock), Arc::clone(&pacer), Workers::named("settler", 1)),
+            pacer,
+            file_workers: Workers::named("file-worker", config.log_workers),
+            housekeepers: Workers::named("housekeeper", HOUSEKEEPERS_MAX),
             syncers: Workers::named("syncer", config.log_workers),
             workers: Workers::new(config.log_workers, cores / 2),
             compactors: Workers::named("compactor", config.compactors),
@@ -106,29 +119,37 @@ impl PartitionHost {
 
     /// Creates a host without threads of its own: [`PartitionHost::work`] does everything on the calling thread.
     fn without_threads(config: &HostConfig, files: SharedFiles, clock: Arc<dyn Clock>) -> Arc<Self> {
+        // A rest would never end, because time passes only between two calls.
+        let pacer = Pacer::new(Arc::clone(&clock), Arc::clone(&config.volume));
+        pacer.end();
         let pools = Pools {
-            settler: Settler::new(files.journal, Arc::clone(&clock), Workers::without_threads()),
+            settler: Settler::new(files.journal, Arc::clone(&clock), Arc::clone(&pacer), Workers::without_threads()),
+            pacer,
+            file_workers: Workers::without_threads(),
+            housekeepers: Workers::without_threads(),
             syncers: Workers::without_threads(),
             workers: Workers::without_threads(),
             compactors: Workers::without_threads(),
             scrubbers: Workers::without_threads(),
         };
-        // A rest would never end, because time passes only between two calls.
-        Self::new(config, files.known_logs, clock, pools, u64::MAX)
+        let unlimited_rate = u64::MAX;
+        Self::new(config, files.known_logs, clock, pools, unlimited_rate)
     }
 
     fn new(
         config: &HostConfig,
         known_logs: Arc<KnownLogs>,
         clock: Arc<dyn Clock>,
-        Pools { settler, syncers, workers, compactors, scrubbers }: Pools,
+        Pools { pacer, settler, file_workers, housekeepers, syncers, workers, compactors, scrubbers }: Pools,
         scrub_rate: u64,
     ) -> Arc<Self> {
         let (sender, requests) = request_queue();
         Arc::new(Self {
             upkeep: Arc::new(Upkeep::new(Arc::clone(&clock))),
-            server: ServerResources::new(config, known_logs, settler, clock, sender),
+            server: ServerResources::new(config, known_logs, settler, pacer, clock, sender),
             workers: Arc::new(workers),
+            file_workers,
+            housekeepers,
             journal_commit: Arc::default(),
             syncers,
             active: ActivePartitions::new(config.park_after, config.log_files_max),
@@ -164,15 +185,34 @@ impl PartitionHost {
         std::mem::take(&mut self.server.released_copies.lock())
     }
 
-    /// Erases deleted messages from the journal if it is time. Call it regularly, because a quiet journal has no
-    /// other occasion.
-    pub fn erase_journal_if_due(&self) {
+    /// Erases deleted messages from the journal if it is time, and repeats failed removals. Call it regularly, because
+    /// a quiet server has no other occasion.
+    pub fn erase_if_due(&self) {
         self.server.settler.run_if_due();
+        self.server.remover.retry_if_due();
+    }
+
+    /// Removes a directory whose name shows the next start that it is garbage. While publishers need the disk, this
+    /// returns after a moment, and the remaining files go within seconds. Otherwise it blocks until all are gone.
+    ///
+    /// # Errors
+    /// When the volume refuses.
+    pub fn remove_garbage(&self, directory: String) -> io::Result<()> {
+        if !self.server.remover.is_wanted() {
+            return self.server.volume.remove_directory(&directory);
+        }
+        self.server.remover.remove_directory(directory);
+        Ok(())
     }
 
     /// The most bytes a second that a search for damage reads.
     pub fn scrub_rate(&self) -> u64 {
         self.scrub_rate
+    }
+
+    /// The pace for a search for damage in other files than logs.
+    pub fn scrub_pace(&self, bytes_per_second: u64) -> Pace<'_> {
+        Pace::new(&self.server, bytes_per_second)
     }
 
     /// Makes all partitions forget a silent producer after this time.
@@ -341,11 +381,20 @@ impl PartitionHost {
         // These stop first, because they hand their results to the workers. The next start goes on with what they
         // have not finished.
         self.is_stopping.store(true, Ordering::SeqCst);
+        self.server.pacer.end();
         self.compactors.stop(false);
         self.scrubbers.stop(false);
         self.syncers.stop(false);
         self.server.settler.stop();
+        if !finish {
+            // A turn that waits for the disk must not keep the publishers of the other pool from their answers.
+            self.workers.abandon_all();
+            self.file_workers.abandon_all();
+        }
+        self.file_workers.stop(finish);
         self.workers.stop(finish);
+        self.housekeepers.stop(false);
+        self.server.remover.stop(finish);
         self.journal_commit.stop();
         if finish {
             self.server.settler.erase_now();

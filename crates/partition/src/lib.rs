@@ -68,6 +68,7 @@ mod housekeeping;
 mod links;
 mod metrics;
 mod move_throttle;
+mod pacing;
 mod partition;
 mod partition_spec;
 mod platform;

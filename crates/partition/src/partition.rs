@@ -122,7 +122,8 @@ impl OnDuty for Partition {
                 self.wake(wake);
             }
             Duty::Park => self.on_park_due(),
-            Duty::Sync | Duty::Note | Duty::Clean | Duty::Tick | Duty::Pause | Duty::MendKeys => {
+            Duty::Clean => self.queue_chore(duty),
+            Duty::Sync | Duty::Note | Duty::CleanAtOnce | Duty::Tick | Duty::Pause | Duty::MendKeys => {
                 self.post(Event::Duty(duty))
             }
         }
@@ -133,7 +134,7 @@ impl Partition {
     /// Parks the partition, unless it was used in the meantime.
     fn on_park_due(self: &Arc<Self>) {
         match self.park_wait() {
-            None => self.post(Event::Duty(Duty::Park)),
+            None => self.queue_chore(Duty::Park),
             Some(wait) => self.remind(wait, Duty::Park),
         }
     }

@@ -17,10 +17,11 @@ use crate::archive_reads::ArchiveReads;
 use crate::clock::Clock;
 use crate::files::{FileShortages, KeptCopy, KnownLogs, UnsyncedStreams};
 use crate::host_config::{HostConfig, SyncRules};
-use crate::housekeeping::{ClockWarning, CompactionBudget};
+use crate::housekeeping::{ClockWarning, Remover};
 use crate::links::PartitionLinks;
 use crate::metrics::Metrics;
 use crate::move_throttle::MoveThrottle;
+use crate::pacing::Pacer;
 use crate::producers::{AgreedProducers, ProducerMemory};
 use crate::read::{ReadBudget, TailBudget};
 use crate::replica::{Lease, MetadataRequest, RequestSender};
@@ -93,7 +94,8 @@ pub(crate) struct ServerResources {
     /// The master keys of encrypted logs.
     pub(crate) keys: KeyRing,
     pub(crate) limits: Limits,
-    pub(crate) compaction_budget: CompactionBudget,
+    pub(crate) pacer: Arc<Pacer>,
+    pub(crate) remover: Remover,
     reads: Arc<Semaphore>,
     /// The memory that subscriptions may use together for what they have read.
     pub(crate) read_budget: ReadBudget,
@@ -126,6 +128,7 @@ impl ServerResources {
         config: &HostConfig,
         known_logs: Arc<KnownLogs>,
         settler: Settler,
+        pacer: Arc<Pacer>,
         clock: Arc<dyn Clock>,
         requests: RequestSender,
     ) -> Arc<Self> {
@@ -140,7 +143,8 @@ impl ServerResources {
             unsynced_streams: UnsyncedStreams::new(Arc::clone(&config.volume), config.boot_id.clone()),
             log_options: config.log_options,
             keys: config.keys.clone(),
-            compaction_budget: CompactionBudget::default(),
+            remover: Remover::new(Arc::clone(&config.volume), Arc::clone(&pacer)),
+            pacer,
             reads: Arc::new(Semaphore::new(CONCURRENT_READS_MAX)),
             read_budget: ReadBudget::new(config.read_bytes_max),
             subscriptions: Pool::of_places(SUBSCRIPTIONS, limits.subscriptions_max),

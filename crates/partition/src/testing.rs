@@ -99,6 +99,9 @@ impl Node {
     pub(crate) fn advance(&self, time: Duration) {
         self.clock.advance(time);
         self.host.upkeep.run_due();
+        while !self.host.housekeepers.is_idle() {
+            std::thread::yield_now();
+        }
     }
 }
 

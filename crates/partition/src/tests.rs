@@ -4,6 +4,7 @@ mod compacting;
 mod explain;
 mod full_disk;
 mod lifecycle;
+mod pacing;
 mod producers;
 mod publishing;
 mod read_ahead;

@@ -245,18 +245,24 @@ async fn open(node: &Arc<Node>, stream: Arc<Stream>) {
     }
 }
 
-/// Closes a stream and removes its files. Returns `false` if some files are left.
+/// Closes a stream and has its files removed. Returns `false` if that has to be tried again.
 async fn delete(node: &Arc<Node>, deleted: &DeletedStream) -> bool {
+    let mut closed = Vec::new();
     if let Some(stream) = node.replicas.streams.get_with_id(&deleted.name, deleted.id) {
         node.replicas.forget(&stream);
-        let ends: Vec<Completion> = stream.present_and_former_replicas().map(|replica| replica.delete()).collect();
-        for end in ends {
-            end.await;
-        }
+        closed.extend(stream.present_and_former_replicas().cloned());
     }
-    let volume = Arc::clone(&node.replicas.volume);
+    for end in Vec::from_iter(closed.iter().map(Partition::delete)) {
+        end.await;
+    }
+    let replicas = Arc::clone(&node.replicas);
     let DeletedStream { id, name } = deleted.clone();
-    let removed = spawn_blocking(move || directories::remove_stream(&*volume, id, &name)).await;
+    let removed = spawn_blocking(move || {
+        let garbage = directories::mark_deleted(&*replicas.volume, id, &name)?;
+        closed.iter().for_each(|replica| replica.on_directory_gone());
+        replicas.host.remove_garbage(garbage)
+    });
+    let removed = removed.await;
     match removed {
         Ok(Ok(())) => return true,
         Ok(Err(error)) => tracing::error!(stream = %deleted.name, %error, "a deleted stream's files were not removed"),

@@ -8,7 +8,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use liftbridge_partition::{Pace, spawn_blocking};
+use liftbridge_partition::spawn_blocking;
 use liftbridge_types::{PartitionId, StreamId};
 use tokio::time::{Instant, sleep_until};
 
@@ -57,7 +57,7 @@ async fn scrub_after(
 /// The metadata is in memory, so damaged files on the disk are rewritten from there at once.
 async fn scrub_metadata(replicas: Arc<LocalReplicas>, bytes_per_second: u64) {
     let scrubbing = spawn_blocking(move || {
-        let (metrics, mut pace) = (replicas.host.metrics(), Pace::new(&*replicas.clock, bytes_per_second));
+        let (metrics, mut pace) = (replicas.host.metrics(), replicas.host.scrub_pace(bytes_per_second));
         let scrubbed = replicas.member.metadata.scrub(|bytes| {
             metrics.scrubbed_bytes.increment(bytes);
             pace.rest(bytes, || replicas.host.may_work())

@@ -68,7 +68,7 @@ struct Candidate {
 /// Runs until the node is gone or stops. It waits for no other server.
 pub(crate) async fn keep_erasing_journal(node: Weak<Node>) {
     while let Some(node) = Node::after(&node, LOOK_INTERVAL).await {
-        node.replicas.host.erase_journal_if_due();
+        node.replicas.host.erase_if_due();
     }
 }
 

@@ -286,6 +286,12 @@ impl CommitLog {
         self.epochs_dirty |= self.epochs.trim(log_start);
     }
 
+    /// Hands over the names of the files of removed segments, for a caller that unlinks them on another thread. Those
+    /// that it leaves go when the log is opened next.
+    pub fn take_released(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.released)
+    }
+
     /// Unlinks the files of removed segments. Returns how many.
     ///
     /// # Errors

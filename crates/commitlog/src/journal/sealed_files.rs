@@ -46,9 +46,13 @@ impl SealedFiles {
         &mut self,
         storage: &dyn Storage,
         staying: BTreeSet<Arc<str>>,
+        mut before_removal: impl FnMut(),
     ) -> Result<Vec<u64>, LogError> {
         let has_files = !self.numbers.is_empty() || !self.loose_spares.is_empty();
-        self.loose_spares.iter().try_for_each(|number| small_file::remove(storage, &spare_name(*number)))?;
+        for number in &self.loose_spares {
+            before_removal();
+            small_file::remove(storage, &spare_name(*number))?;
+        }
         self.loose_spares.clear();
 
         // Staying files get no new entries. So a full disk need not keep the other entries from going.
@@ -66,6 +70,7 @@ impl SealedFiles {
             if stays {
                 kept.push(number);
             } else if self.disposal == Disposal::Remove {
+                before_removal();
                 small_file::remove(storage, &name(number))?;
             } else {
                 match storage.rename(&name(number), &spare_name(number)) {

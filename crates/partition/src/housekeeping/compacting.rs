@@ -13,7 +13,9 @@ impl LogMaintenance<'_> {
     pub(crate) fn maybe_compact(&mut self) -> Result<(), AppendError> {
         let high_watermark = self.replica.role.high_watermark();
         let begun = self.begin_compaction(high_watermark).map(|compaction| {
-            compaction.into_iter().for_each(|compaction| CompactionPass::queue(self.partition, Box::new(compaction)));
+            compaction
+                .into_iter()
+                .for_each(|compaction| CompactionPass::queue(self.partition, self.settings, Box::new(compaction)));
         });
         let open = &mut self.replica.open;
         let rested = if open.parked { begun.and_then(|()| open.rest_producers(high_watermark)) } else { begun };
@@ -71,7 +73,7 @@ impl LogMaintenance<'_> {
             Ok(true) => match go_on {
                 // An error means that the compactor thread is gone, and the pass with it.
                 Some(go_on) => drop(go_on.send(compaction)),
-                None => CompactionPass::queue(self.partition, compaction),
+                None => CompactionPass::queue(self.partition, self.settings, compaction),
             },
             Ok(false) => {
                 if totals.damaged_segments > 0 {

@@ -9,14 +9,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_commitlog::{Compaction, CompactionError};
+use liftbridge_types::StreamSettings;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use crate::pacing::{Deadline, Effort};
 use crate::partition::Partition;
 use crate::turn::{Abandoned, AfterTurn, Duty, Event, Job};
 
 /// A failed compaction is tried again after this many cleaning intervals, unless the log is cleaned before.
 const TIMEOUT: u32 = 12;
+/// How long a pass yields to publishers at most. With a maximum lag it never does, because that is a promise.
+const YIELD_TIME_MAX: Duration = Duration::from_secs(30);
 /// Bytes to read between two rests.
 const WORK_BYTES: u64 = 1024 * 1024;
 
@@ -26,6 +30,7 @@ pub(crate) struct CompactionPass {
     partition: Arc<Partition>,
     /// Taken out by the turn that works on the pass.
     compaction: Mutex<Option<Box<Compaction>>>,
+    deadline: Deadline,
 }
 
 impl Job for CompactionPass {
@@ -45,8 +50,10 @@ impl Job for CompactionPass {
 
 impl CompactionPass {
     /// Queues a pass for a compactor thread.
-    pub(super) fn queue(partition: &Arc<Partition>, compaction: Box<Compaction>) {
-        let pass = Self { partition: Arc::clone(partition), compaction: Mutex::new(Some(compaction)) };
+    pub(super) fn queue(partition: &Arc<Partition>, settings: &StreamSettings, compaction: Box<Compaction>) {
+        let yield_time = if settings.compact_lag_max.is_some() { Duration::ZERO } else { YIELD_TIME_MAX };
+        let deadline = partition.host.server.pacer.deadline(yield_time);
+        let pass = Self { partition: Arc::clone(partition), compaction: Mutex::new(Some(compaction)), deadline };
         partition.host.compactors.queue(Arc::new(pass));
     }
 
@@ -54,15 +61,19 @@ impl CompactionPass {
     fn work_on(&self, mut compaction: Box<Compaction>) -> Option<Box<Compaction>> {
         let (host, route) = (&self.partition.host, self.partition.route());
         let server = &host.server;
-        let (mut bytes_read, mut work_began) = (0, server.clock.elapsed());
+        let begin_step = || server.pacer.step(Effort::DiskAndProcessor, || server.pacer.has_passed(self.deadline));
+        let mut step = Some(begin_step());
+        let mut bytes_read = 0;
         let worked = compaction.run(|bytes| {
             bytes_read += bytes;
             if bytes_read >= WORK_BYTES {
-                server.compaction_budget.rest(&*server.clock, work_began, || host.may_work())?;
-                (bytes_read, work_began) = (0, server.clock.elapsed());
+                step.take();
+                step = Some(begin_step());
+                bytes_read = 0;
             }
             host.may_work()
         });
+        drop(step);
         match worked {
             Ok(()) if !host.compactors.has_threads() => self.partition.post(Event::Compacted(compaction, None)),
             Ok(()) => {

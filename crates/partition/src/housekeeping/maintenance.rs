@@ -81,7 +81,8 @@ impl<'a> LogMaintenance<'a> {
             && self.schedule.clean_due.is_none_or(|planned| due < planned)
         {
             self.schedule.clean_due = Some(due);
-            self.partition.remind(interval, Duty::Clean);
+            let duty = if self.settings.compact_lag_max.is_some() { Duty::CleanAtOnce } else { Duty::Clean };
+            self.partition.remind(interval, duty);
         }
     }
 
@@ -146,6 +147,9 @@ impl<'a> LogMaintenance<'a> {
             );
             log.trim(end, high_watermark)
         });
+        if context.server.remover.is_wanted() {
+            context.server.remover.remove_files(&context.directory, log.take_released());
+        }
         self.replica.follow_log_start();
         let open = &mut self.replica.open;
         let recorded = match (open.parked, open.log.is_parked()) {

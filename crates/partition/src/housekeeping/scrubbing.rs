@@ -34,7 +34,7 @@ impl Job for ScrubPass {
         if self.partition.host.scrubbers.has_threads() {
             platform::lower_thread_priority();
         }
-        self.scrub(&mut Pace::new(&*self.partition.context.server.clock, self.bytes_per_second));
+        self.scrub(&mut Pace::new(&self.partition.host.server, self.bytes_per_second));
         self.over.lock().take();
         AfterTurn::Rest
     }

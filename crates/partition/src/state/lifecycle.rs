@@ -126,8 +126,9 @@ impl Turn<'_> {
         self.note_doubt_again();
     }
 
-    /// Any state becomes deleted: ends the subscriptions and removes the files. Files that cannot be removed now go
-    /// with the directory of the stream. The broker tries to remove that directory until it succeeds.
+    /// Any state becomes deleted: ends the subscriptions and removes the files. Files that cannot be removed now, or
+    /// whose removal would hold up publishers, go with the directory of the stream. The broker tries to remove that
+    /// directory until it succeeds.
     pub(crate) fn become_deleted(&mut self) {
         if let State::Open(replica) = &mut self.core.state {
             replica.resign(&PublishError::Closed);
@@ -139,7 +140,9 @@ impl Turn<'_> {
         self.context.server.known_logs.doubted().forget(self.context.log_key());
         self.context.published_state.show_closed(RunState::Deleted, false);
         self.context.published_state.show_damage(&Damage::default());
-        if let Err(error) = self.context.remove_files() {
+        if !self.context.server.remover.is_wanted()
+            && let Err(error) = self.context.remove_files()
+        {
             tracing::warn!(stream = %self.context.route.stream, partition = %self.context.route.partition, %error,
                 "could not remove the files of a deleted partition");
         }

@@ -208,7 +208,7 @@ impl OpenLog {
     /// The next append is expected to run out of this.
     pub(crate) fn expect_shortage(&mut self, shortage: Shortage) {
         self.shortage.get_or_insert(shortage);
-        self.context.server.settler.erase_soon();
+        self.context.server.settler.erase_at_once();
     }
 
     /// What appends run out of now, as far as this broker knows.
@@ -222,7 +222,7 @@ impl OpenLog {
             return;
         }
         // The journal holds both space and open files.
-        self.context.server.settler.erase_soon();
+        self.context.server.settler.erase_at_once();
         let (reason, route) = (refusal_for(shortage), &self.context.route);
         tracing::error!(stream = %route.stream, partition = %route.partition, %reason,
             "publishes are refused until then");

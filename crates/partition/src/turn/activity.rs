@@ -30,14 +30,18 @@ impl ActivePartitions {
         u64::from(self.count.load(Ordering::Relaxed)) * SPARE_FILES_FACTOR <= self.files_max
     }
 
+    /// Whether the partitions in use have more files open than they may.
+    pub(crate) fn has_too_many(&self) -> bool {
+        u64::from(self.count.load(Ordering::Relaxed)) > self.files_max
+    }
+
     /// The time without use after which a partition is parked. With a fixed time, a small load that is spread over
     /// many partitions would park one for each record.
     pub(crate) fn idle_time_max(&self) -> Duration {
-        let count = self.count.load(Ordering::Relaxed);
-        if u64::from(count) > self.files_max {
+        if self.has_too_many() {
             self.park_after
         } else {
-            self.park_after.max(IDLE_TIME_PER_PARTITION * count)
+            self.park_after.max(IDLE_TIME_PER_PARTITION * self.count.load(Ordering::Relaxed))
         }
     }
 }

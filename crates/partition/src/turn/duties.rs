@@ -28,7 +28,7 @@ impl Turn<'_> {
                     log.note_committed();
                 }
             }
-            Duty::Clean => self.clean(),
+            Duty::Clean | Duty::CleanAtOnce => self.clean(),
             Duty::Tick => self.tick(),
             Duty::Park => self.maybe_park(),
             Duty::Pause => self.maybe_pause(),

@@ -122,6 +122,8 @@ pub(crate) enum Command {
         /// Gets the report. Dropped unused if there are no files.
         reply: KeysReply,
     },
+    /// Do a duty that has waited for its step.
+    Chore(Duty),
     /// Remove everything.
     Delete,
     /// Close cleanly, for good.

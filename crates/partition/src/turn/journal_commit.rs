@@ -60,7 +60,7 @@ impl JournalCommit {
         let is_large = members.iter().map(|member| member.sync.bytes()).sum::<u64>() >= LARGE_ROUND_BYTES;
         // The messages of other replicas must not wait for this disk.
         let has_peers = members.iter().any(|member| member.partition.is_replicated());
-        let commit = || members.iter().all(|member| member.journaled.commit());
+        let commit = || host.server.pacer.time_round(|| members.iter().all(|member| member.journaled.commit()));
         let is_durable = if is_large || has_peers { host.workers.blocking(commit) } else { commit() };
         if is_durable {
             host.server.metrics.journaled_syncs.increment(log_count as u64);

@@ -1,4 +1,5 @@
-//! What the log workers run: the turns of partitions, and the commit of the journal.
+//! What the log workers run: the turns of partitions, and the commit of the journal. File workers and housekeepers
+//! run such jobs too.
 
 use std::any::Any;
 

@@ -31,6 +31,7 @@ impl Publishes {
             (
                 unchanged,
                 Command::CatchUp
+                | Command::Chore(_)
                 | Command::DiskFull
                 | Command::ShedArchived(_)
                 | Command::DiscardDiverged(_)

@@ -8,11 +8,14 @@ use std::sync::Arc;
 use std::time::Instant;
 use std::vec::Drain;
 
+use parking_lot::MutexGuard;
+
 use crate::context::PartitionContext;
 use crate::errors::PublishError;
 use crate::partition::Partition;
 use crate::state::Core;
 use crate::turn::event::{Command, Event};
+use crate::turn::file_turn::FileTurn;
 use crate::turn::log_job::Scratch;
 use crate::turn::workers::{Abandoned, AfterTurn, Job};
 use crate::write::{Buffers, Cycle, Proposal};
@@ -38,9 +41,28 @@ impl Job for Partition {
     fn run(self: Arc<Self>, scratch: &mut Scratch) -> AfterTurn {
         let events_max = self.context.server.limits.batch_messages_max.saturating_mul(TURN_BATCHES_MAX);
         let mut core = self.core.lock();
-        let mut turn = Turn::new(&self, &mut core);
-        turn.gather();
+        Turn::new(&self, &mut core).gather();
         self.mailbox.lock().take(&mut scratch.events, events_max, TURN_BYTES_MAX);
+        let file_workers = &self.host.file_workers;
+        // After a fast stop, the file workers refuse the turn. It must not begin here instead.
+        let is_taken = || file_workers.can_run() || self.host.workers.is_stopped();
+        if file_workers.has_threads() && FileTurn::is_needed(&mut core, &scratch.events) && is_taken() {
+            drop(core);
+            FileTurn::queue(&self, Vec::from_iter(scratch.events.drain(..)));
+            return AfterTurn::Rest;
+        }
+        self.carry_out(core, scratch)
+    }
+
+    fn abandon(self: Arc<Self>, cause: Abandoned) {
+        self.abandon_with(Vec::new(), cause);
+    }
+}
+
+impl Partition {
+    /// Carries out the events in `scratch`, and ends the turn.
+    pub(super) fn carry_out(self: &Arc<Self>, mut core: MutexGuard<'_, Core>, scratch: &mut Scratch) -> AfterTurn {
+        let mut turn = Turn::new(self, &mut core);
         let mut events = scratch.events.drain(..);
         let mut next_sync = NextSync::Now;
         while let Some(event) = events.next() {
@@ -74,23 +96,24 @@ impl Job for Partition {
         if self.mailbox.lock().end_turn() { AfterTurn::Again } else { AfterTurn::Rest }
     }
 
-    fn abandon(self: Arc<Self>, cause: Abandoned) {
+    /// Refuses the publishes among the events that a turn has `taken`, and those in the mailbox.
+    pub(super) fn abandon_with(self: &Arc<Self>, taken: Vec<Event>, cause: Abandoned) {
         let mut core = self.core.lock();
         // Take the events out first. If the rest panics, they are dropped, and that answers their publishers.
         let events = self.mailbox.lock().drain();
         let refusal = match cause {
             Abandoned::Stopped => {
-                Turn::new(&self, &mut core).stop_at_once();
+                Turn::new(self, &mut core).stop_at_once();
                 PublishError::ShuttingDown
             }
             Abandoned::Panicked => {
                 let reason = "internal error, see the server's log".to_owned();
-                Turn::new(&self, &mut core).become_offline(reason.clone());
+                Turn::new(self, &mut core).become_offline(reason.clone());
                 PublishError::Offline { reason }
             }
         };
         drop(core);
-        for event in events {
+        for event in taken.into_iter().chain(events) {
             if let Event::Publish(proposal) = event {
                 proposal.reply.answer(Err(refusal.clone()));
             }
@@ -171,7 +194,10 @@ impl<'a> Turn<'a> {
     }
 
     fn on_command(&mut self, command: Command) {
-        self.catch_up_with_sync();
+        // No client waits for a chore, so the publishes before it need no outcome first.
+        if !matches!(command, Command::Chore(_)) {
+            self.catch_up_with_sync();
+        }
         match command {
             Command::Pause => self.begin_pause(),
             Command::Resume => self.end_pause(),
@@ -186,6 +212,7 @@ impl<'a> Turn<'a> {
             Command::Explain(reply) => self.answer_explain(reply),
             Command::Producers { query, reply } => self.answer_producers(query, reply),
             Command::Keys { change, reply } => self.answer_keys(change, reply),
+            Command::Chore(duty) => self.partition.host.workers.blocking(|| self.on_duty(duty)),
             Command::Delete => self.become_deleted(),
             Command::Shutdown => self.become_stopped(),
         }

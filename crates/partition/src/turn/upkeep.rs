@@ -25,6 +25,8 @@ pub(crate) enum Duty {
     Note,
     /// Retention has to be enforced.
     Clean,
+    /// The same for a stream with a maximum compaction lag. It must not wait for other work.
+    CleanAtOnce,
     /// Time has passed: the leader or follower may have something to send, or the leader something to decide.
     Tick,
     /// The partition may have been unused for a while. Then its files and caches are closed.

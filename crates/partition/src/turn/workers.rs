@@ -5,6 +5,7 @@
 //! other. While jobs wait for these, one more thread watches the queue. It joins them if a job has waited for too long,
 //! and the next one watches. So a turn that stalls on the disk delays the others only for a moment.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -16,6 +17,11 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// How long a job waits for the threads that are at work, before another one joins them.
 const TIMEOUT: Duration = Duration::from_millis(1);
+
+thread_local! {
+    /// The address of the pool that this thread belongs to, or 0.
+    static OWN_POOL: Cell<usize> = const { Cell::new(0) };
+}
 
 /// Work that takes turns on a worker. At most one turn of it may be queued or under way at a time.
 pub(crate) trait Job: Send + Sync + 'static {
@@ -140,6 +146,17 @@ impl<J: Job + ?Sized> Workers<J> {
         !queue.threads.is_empty() || !self.has_threads()
     }
 
+    /// Whether a queued job would be abandoned.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.shared.queue.lock().phase == Phase::Stopped
+    }
+
+    /// Whether no job waits or runs.
+    pub(crate) fn is_idle(&self) -> bool {
+        let queue = self.shared.queue.lock();
+        queue.jobs.is_empty() && queue.working == 0
+    }
+
     /// Runs a part of a turn that is known to wait. Other jobs get another thread at once.
     pub(crate) fn blocking<T>(&self, wait: impl FnOnce() -> T) -> T {
         let _blocked = Blocked::begin(&self.shared);
@@ -176,9 +193,18 @@ impl<J: Job + ?Sized> Workers<J> {
         self.shared.call_thread(&mut queue);
     }
 
-    /// Queues a turn without waking a thread. Only for a job of this pool, whose thread looks for work next.
+    /// Queues a turn. A job of this pool wakes no thread for it, because its own looks for work next.
     pub(crate) fn queue_from_job(&self, job: Arc<J>) {
-        requeue(&self.shared, job);
+        if OWN_POOL.get() == Arc::as_ptr(&self.shared).addr() { requeue(&self.shared, job) } else { self.queue(job) }
+    }
+
+    /// Abandons the queued jobs and all later ones, without waiting for the turns under way.
+    pub(crate) fn abandon_all(&self) {
+        let mut queue = self.shared.queue.lock();
+        queue.phase = Phase::Stopped;
+        let unstarted = std::mem::take(&mut queue.jobs);
+        drop(queue);
+        unstarted.into_iter().for_each(|job| abandon(job, Abandoned::Stopped));
     }
 
     /// Ends the threads and waits for them. With `finish` they first run everything that is queued. Without it,
@@ -299,6 +325,7 @@ impl<J: Job + ?Sized> Drop for Workers<J> {
 
 /// What each thread runs.
 fn work<J: Job + ?Sized>(shared: &Arc<Shared<J>>) {
+    OWN_POOL.set(Arc::as_ptr(shared).addr());
     let (mut scratch, bell, mut is_at_work) = (J::Scratch::default(), Arc::new(Condvar::new()), false);
     while let Some(job) = shared.next_job(&bell, std::mem::replace(&mut is_at_work, true)) {
         let turn = catch_unwind(AssertUnwindSafe(|| Arc::clone(&job).run(&mut scratch)));

@@ -18,6 +18,8 @@ const SNAPSHOT_THRESHOLD: u64 = 4;
 struct StubbornVolume {
     inner: MemoryVolume,
     refuses: Arc<AtomicBool>,
+    /// It leaves the directories without an error, as a removal does that has not had its turn yet.
+    postpones: Arc<AtomicBool>,
 }
 
 impl StubbornVolume {
@@ -51,7 +53,7 @@ impl Volume for StubbornVolume {
         if self.refuses.load(Ordering::SeqCst) {
             return Err(io::Error::other("in use"));
         }
-        self.inner.remove_directory(path)
+        if self.postpones.load(Ordering::SeqCst) { Ok(()) } else { self.inner.remove_directory(path) }
     }
 
     fn free_bytes(&self) -> Option<u64> {
@@ -146,6 +148,26 @@ async fn files_that_could_not_be_removed_are_tried_again_by_every_start() {
     volume.refuse_removals(false);
     stop(start(&volume).await).await;
     assert_eq!(volume.stream_directories(), 0);
+}
+
+#[tokio::test]
+async fn a_removal_that_was_put_off_brings_no_stream_back_after_the_metadata_has_forgotten_it() {
+    let volume = StubbornVolume::default();
+    let broker = start(&volume).await;
+    create_with_message(&broker, "orders").await;
+    volume.postpones.store(true, Ordering::SeqCst);
+    delete(&broker, "orders").await;
+    for number in 0..2 * SNAPSHOT_THRESHOLD {
+        create(&broker, &format!("s{number}")).await;
+    }
+    stop(broker).await;
+    assert!(volume.snapshots() > 1 && volume.stream_directories() == 1);
+
+    volume.postpones.store(false, Ordering::SeqCst);
+    let broker = start(&volume).await;
+    assert!(broker.admin().describe_stream(&Authorized::internal(()), "orders").is_none());
+    assert_eq!(volume.stream_directories(), 0);
+    stop(broker).await;
 }
 
 #[tokio::test]

@@ -56,3 +56,55 @@ fn a_parked_log_costs_one_sync_and_the_other_logs_none() {
     server.run(&[Park(1), Park(2), Maintain]);
     assert!(!server.journal.as_ref().unwrap().has_unsynced_logs());
 }
+
+/// Takes one file at a time, and notes for each step whether it was urgent.
+#[derive(Default)]
+struct Urgencies(Vec<bool>);
+
+impl Pacing for Urgencies {
+    fn next_step(&mut self, is_urgent: &dyn Fn() -> bool) -> StepSize {
+        self.0.push(is_urgent());
+        StepSize::OneFile
+    }
+}
+
+#[test]
+fn a_paced_settling_takes_a_step_for_each_file_and_is_urgent_in_a_full_ring() {
+    for (round_count, is_urgent) in [(1, false), (8, true)] {
+        let mut server = ring(1);
+        server.run(&[Append(1), Add(1), Finish(1)]);
+        server.run(&ROUND[..3].repeat(round_count));
+        let log_files = |directory| server.volume.directory(directory).list().unwrap().into_iter();
+        let log_count = DIRECTORIES.into_iter().flat_map(log_files).filter(|file| file.name.contains(".log")).count();
+        let file_count = log_count + server.journal_files();
+        let mut steps = Urgencies::default();
+        server.journal.as_ref().unwrap().settle_paced(&mut steps).unwrap();
+        assert_eq!(steps.0, vec![is_urgent; file_count]);
+        assert_eq!(server.journal_files(), 0);
+        server.crash_and_check("a paced settling");
+    }
+}
+
+#[test]
+fn a_paced_settling_is_urgent_while_another_thread_waits_for_it() {
+    struct RestingUntilUrgent(std::sync::mpsc::Sender<()>);
+    impl Pacing for RestingUntilUrgent {
+        fn next_step(&mut self, is_urgent: &dyn Fn() -> bool) -> StepSize {
+            self.0.send(()).unwrap();
+            while !is_urgent() {
+                std::thread::yield_now();
+            }
+            StepSize::OneFile
+        }
+    }
+
+    let server = server_with_one_round();
+    let journal = server.journal.as_ref().unwrap();
+    let (resting, is_resting) = std::sync::mpsc::channel();
+    std::thread::scope(|scope| {
+        scope.spawn(|| journal.settle_paced(&mut RestingUntilUrgent(resting)).unwrap());
+        is_resting.recv().unwrap();
+        journal.settle().unwrap();
+    });
+    assert_eq!(server.journal_files(), 0);
+}

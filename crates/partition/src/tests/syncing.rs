@@ -163,9 +163,14 @@ async fn entries_that_could_not_be_written_back_leave_the_journal_with_their_del
 async fn the_partitions_of_one_request_share_one_round() {
     let volume = GatedVolume::default();
     let node = Node::new(Arc::new(volume.clone()), |config| config.log_workers = 1);
+    let partitions = [0, 1, 2, 3].map(|number| node.open(number));
+    // First records create files, each at its own pace.
+    for partition in &partitions {
+        partition.publish_and_wait("first", AckPolicy::All).await.unwrap();
+        until("the turn is over", || partition.mailbox.lock().is_idle()).await;
+    }
     node.host.allow_journal();
     node.host.allow_journal_ring();
-    let partitions = [0, 1, 2, 3].map(|number| node.open(number));
     let request = async { partitions.each_ref().map(|partition| partition.post_publish("one", AckPolicy::All, -1)) };
     for answer in crate::hand_over_together(std::pin::pin!(request)).await {
         answer.await.unwrap().unwrap();

@@ -57,7 +57,8 @@ async fn scrub_after(
 /// The metadata is in memory, so damaged files on the disk are rewritten from there at once.
 async fn scrub_metadata(replicas: Arc<LocalReplicas>, bytes_per_second: u64) {
     let scrubbing = spawn_blocking(move || {
-        let (metrics, mut pace) = (replicas.host.metrics(), replicas.host.scrub_pace(bytes_per_second));
+        let metrics = replicas.host.metrics();
+        let mut pace = replicas.host.scrub_pace(bytes_per_second);
         let scrubbed = replicas.member.metadata.scrub(|bytes| {
             metrics.scrubbed_bytes.increment(bytes);
             pace.rest(bytes, || replicas.host.may_work())

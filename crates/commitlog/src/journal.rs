@@ -2,6 +2,7 @@
 //!
 //! A log writes its batches to its own file as always. In place of syncing that file, the caller adds the new bytes
 //! to the journal. All entries that come during one sync of the journal are written and synced together: a *round*.
+//! Logs with the same parent directory, such as the partitions of a stream, get a limited share of a round.
 //! From time to time the journal is *settled*: the files of the logs are synced, and the journal's files are removed.
 //!
 //! A [ring](Journal::use_ring) keeps its files and overwrites them, because a sync is faster if its file has not grown.
@@ -27,6 +28,7 @@ mod side_by_side;
 mod stored;
 #[cfg(test)]
 mod tests;
+mod waiting_rounds;
 
 use std::io;
 use std::sync::Arc;
@@ -46,12 +48,13 @@ use crate::journal::covered_files::CoveredFiles;
 use crate::journal::entry::{Entry, ShortBytes};
 use crate::journal::guard::GuardedDirectory;
 use crate::journal::paths::path_parts;
-use crate::journal::rounds::{EncodedEntry, Layout, Round, RoundOutcome, RoundWriter};
+use crate::journal::rounds::{EncodedEntry, Layout, RoundOutcome, RoundWriter};
 use crate::journal::sealed_files::SealedFiles;
+use crate::journal::waiting_rounds::WaitingRounds;
 use crate::storage::{Storage, Volume};
 
-/// The most bytes of one round. Beyond them, logs sync their own files.
-const ROUND_BYTES_MAX: u64 = 32 * 1024 * 1024;
+/// The most bytes that wait for their rounds. Beyond them, logs sync their own files.
+const WAITING_BYTES_MAX: u64 = 32 * 1024 * 1024;
 /// A ring has at least this many files, so that rounds go on while half of it is settled.
 const RING_FILES_MIN: u64 = 4;
 
@@ -68,6 +71,9 @@ pub struct JournalOptions {
     /// [`Journal::maintain`] syncs the file of a log when this many of its bytes are durable only in the journal. A
     /// larger sync would delay the rounds. Default: 2 MiB.
     pub log_sync_bytes: u64,
+    /// Once the logs with the same parent directory have this many bytes in a round, their further entries wait for
+    /// later rounds. So a burst to some logs does not make the rounds of all others long. Default: 512 KiB.
+    pub round_share_bytes: u64,
 }
 
 impl JournalOptions {
@@ -76,7 +82,12 @@ impl JournalOptions {
 
 impl Default for JournalOptions {
     fn default() -> Self {
-        Self { entry_bytes_max: 64 * 1024, settle_bytes: Self::SETTLE_BYTES_MAX, log_sync_bytes: 2 * 1024 * 1024 }
+        Self {
+            entry_bytes_max: 64 * 1024,
+            settle_bytes: Self::SETTLE_BYTES_MAX,
+            log_sync_bytes: 2 * 1024 * 1024,
+            round_share_bytes: 512 * 1024,
+        }
     }
 }
 
@@ -130,7 +141,7 @@ struct State {
     layout: Layout,
     covered: CoveredFiles,
     /// The entries that are not written yet.
-    round: Round,
+    waiting: WaitingRounds,
     /// The bytes of the rounds since the journal was last sealed.
     bytes: u64,
     /// The bytes of the rounds before them that are not settled yet.
@@ -142,7 +153,7 @@ struct State {
     failure: Option<LogError>,
 }
 
-/// A sync whose bytes are in the journal's next round.
+/// A sync whose bytes wait for their round of the journal.
 #[derive(Debug)]
 #[must_use = "nothing is durable before it ran and its outcome was handed to `CommitLog::finish_sync`"]
 pub struct JournaledSync {
@@ -164,14 +175,12 @@ impl JournaledSync {
     /// Like [`Self::run`], but returns false if the journal cannot be written. Then run the [`PendingSync`] itself.
     #[must_use = "the bytes are not durable if it is false"]
     pub fn commit(&self) -> bool {
-        if self.round.get().is_none() {
-            let mut writer = self.journal.writer.lock();
-            // Another thread may have written the round meanwhile.
-            if self.round.get().is_none() {
-                self.journal.write_round(&mut writer);
-            }
-        }
-        self.round.get() == Some(&true)
+        self.journal.commit_up_to(&self.round)
+    }
+
+    /// What [`Self::commit`] would return. `None` while the round is not written. Does not block.
+    pub fn outcome(&self) -> Option<bool> {
+        self.round.get().copied()
     }
 }
 
@@ -243,8 +252,8 @@ impl Journal {
         Arc::new(GuardedDirectory::new(Arc::clone(self), path))
     }
 
-    /// Adds the bytes that `sync` is to make durable to the next round. `directory` is the path that the log was
-    /// opened with. Call this before the log is changed again.
+    /// Adds the bytes that `sync` is to make durable to the next round with room. `directory` is the path that the log
+    /// was opened with. Call this before the log is changed again.
     ///
     /// `None` if the journal does not take them: they are too many, the journal is full, or it cannot be written.
     /// Then run `sync` itself.
@@ -264,19 +273,32 @@ impl Journal {
         debug_assert_eq!(position, sync.position() + sync.bytes(), "the entries have all bytes of the sync");
 
         let mut state = self.state.lock();
-        let round_bytes = state.round.bytes();
-        let bytes = state.sealed_bytes + state.bytes + round_bytes;
+        let share_bytes = self.options.round_share_bytes;
+        let bytes = state.sealed_bytes + state.bytes + state.waiting.bytes();
         let is_full = match state.layout {
-            Layout::SingleUse => bytes >= 3 * self.options.settle_bytes || round_bytes >= ROUND_BYTES_MAX,
+            Layout::SingleUse => {
+                bytes >= 3 * self.options.settle_bytes || !state.waiting.has_room(path, share_bytes, WAITING_BYTES_MAX)
+            }
             // The last round of a file goes beyond its size.
-            Layout::Ring { file_bytes, ring_bytes } => bytes >= ring_bytes || round_bytes >= file_bytes / 2,
+            Layout::Ring { file_bytes, ring_bytes } => {
+                bytes >= ring_bytes || !state.waiting.has_room(path, share_bytes, file_bytes / 2)
+            }
         };
         if is_full || state.failure.is_some() || state.covered.failure(path).is_some() {
             return None;
         }
         let path = state.covered.note_added(path, sync, self.options.log_sync_bytes);
-        let round = state.round.add(path, entries);
+        let round = state.waiting.add(path, entries, share_bytes);
         Some(JournaledSync { journal: Arc::clone(self), round, sync: sync.duplicate() })
+    }
+
+    /// Writes and syncs the oldest round that waits, if there is one. Blocks. Its syncs then have their
+    /// [outcome](JournaledSync::outcome). Another thread may be writing a round, and `is_needed` is asked after that.
+    pub fn commit_next_round(&self, is_needed: impl FnOnce() -> bool) {
+        let mut writer = self.writer.lock();
+        if is_needed() {
+            self.write_next_round(&mut writer);
+        }
     }
 
     /// Has [`Journal::maintain`] sync and close the files of the log in `directory`. Call this after parking the log.
@@ -305,10 +327,19 @@ impl Journal {
         self.state.lock().covered.reaching(path, position).is_some()
     }
 
-    /// Writes and syncs the entries that wait.
-    fn write_round(&self, writer: &mut RoundWriter) {
+    /// Writes and syncs rounds until this one is written. Returns whether it is durable.
+    fn commit_up_to(&self, round: &RoundOutcome) -> bool {
+        loop {
+            if let Some(is_durable) = round.get() {
+                return *is_durable;
+            }
+            self.commit_next_round(|| round.get().is_none());
+        }
+    }
+
+    fn write_next_round(&self, writer: &mut RoundWriter) {
         let mut state = self.state.lock();
-        let round = state.round.take();
+        let Some(round) = state.waiting.take_first() else { return };
         round.paths().for_each(|path| state.covered.note_written(path, writer.number()));
         let layout = state.layout;
         drop(state);

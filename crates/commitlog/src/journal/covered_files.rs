@@ -31,6 +31,8 @@ struct Covered {
     end: u64,
     /// The number of the journal file with its newest entry.
     newest: u64,
+    /// How many of its syncs wait for their rounds.
+    waiting_count: usize,
     /// The file position up to which the file itself is synced, or is about to be.
     synced_end: u64,
 }
@@ -61,7 +63,7 @@ impl CoveredFiles {
         self.note(entry.path, entry.position..entry.end(), Need::Rewrite, number);
     }
 
-    /// Notes entries of the next round. Their file becomes due once it has `step_bytes` to sync. Returns its path.
+    /// Notes entries that wait for a round. Their file is due once it has `step_bytes` to sync. Returns its path.
     pub(super) fn note_added(&mut self, path: &str, sync: &PendingSync, step_bytes: u64) -> Arc<str> {
         let place = sync.position()..sync.position() + sync.bytes();
         let path = self.note(path, place, Need::Sync(sync.duplicate()), NOT_WRITTEN);
@@ -72,8 +74,9 @@ impl CoveredFiles {
     }
 
     fn note(&mut self, path: &str, place: Range<u64>, need: Need, newest: u64) -> Arc<str> {
-        let mut file = Covered { need, end: place.end, newest, synced_end: place.start };
         let known = self.files.get_key_value(path);
+        let waiting_count = known.map_or(0, |(_, known)| known.waiting_count) + usize::from(newest == NOT_WRITTEN);
+        let mut file = Covered { need, end: place.end, newest, waiting_count, synced_end: place.start };
         // After a gap between its entries, the log has synced the file itself.
         if let Some((_, known)) = known.filter(|(_, known)| known.end >= place.start) {
             file.end = file.end.max(known.end);
@@ -123,10 +126,11 @@ impl CoveredFiles {
         }
     }
 
-    /// Notes that the newest entry of a file goes into the journal file `number`.
+    /// Notes that the entries of one sync of a file go into the journal file `number`.
     pub(super) fn note_written(&mut self, path: &str, number: u64) {
         if let Some(file) = self.files.get_mut(path) {
-            file.newest = number;
+            file.waiting_count -= 1;
+            file.newest = if file.waiting_count == 0 { number } else { NOT_WRITTEN };
         }
     }
 
@@ -203,5 +207,23 @@ impl CoveredFiles {
         let below = self.files.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
         let below = below.take_while(move |(path, _)| path.starts_with(&prefix));
         below.filter(move |(path, _)| split_path(path).0 == directory).map(|(path, file)| (path, &file.need))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_stays_covered_until_the_last_of_its_entries_is_written_and_settled() {
+        let mut covered = CoveredFiles::default();
+        covered.note("a/0.log", 0..10, Need::Nothing, NOT_WRITTEN);
+        covered.note("a/0.log", 0..20, Need::Nothing, NOT_WRITTEN);
+        covered.note_written("a/0.log", 0);
+        covered.forget_settled(1);
+        assert_eq!(covered.len(), 1);
+        covered.note_written("a/0.log", 1);
+        covered.forget_settled(2);
+        assert_eq!(covered.len(), 0);
     }
 }

@@ -42,14 +42,11 @@ impl Round {
             self.entries.push(entry);
         }
         self.paths.push(path);
-        Arc::clone(&self.outcome)
+        self.outcome()
     }
 
-    /// Leaves an empty round with room for as many entries.
-    pub(super) fn take(&mut self) -> Self {
-        let entries = Vec::with_capacity(self.entries.len());
-        let paths = Vec::with_capacity(self.paths.len());
-        std::mem::replace(self, Self { entries, paths, ..Self::default() })
+    pub(super) fn outcome(&self) -> RoundOutcome {
+        Arc::clone(&self.outcome)
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -58,6 +55,13 @@ impl Round {
 
     pub(super) fn paths(&self) -> impl Iterator<Item = &str> {
         self.paths.iter().map(|path| &**path)
+    }
+}
+
+impl Drop for Round {
+    /// After a panic during its write, its logs must not wait for it for ever.
+    fn drop(&mut self) {
+        self.outcome.get_or_init(|| false);
     }
 }
 
@@ -131,7 +135,7 @@ impl RoundWriter {
     /// Writes and syncs a round, and sets its outcome. Returns the bytes that it takes in the file. After an error,
     /// rounds fail until the file is sealed.
     pub(super) fn write(&mut self, round: &Round, layout: Layout) -> Result<u64, LogError> {
-        let written = if round.entries.is_empty() { Ok(Some(0)) } else { self.append(round, layout) };
+        let written = self.append(round, layout);
         round.outcome.get_or_init(|| matches!(written, Ok(Some(_))));
         written.map(Option::unwrap_or_default)
     }

@@ -36,7 +36,7 @@ impl Journal {
                 .clamp(file_bytes, ring_bytes / 2),
         };
         // The bytes of a settling that has failed still fill the journal.
-        let bytes = state.bytes + state.round.bytes() + if self.sealed.is_locked() { 0 } else { state.sealed_bytes };
+        let bytes = state.bytes + state.waiting.bytes() + if self.sealed.is_locked() { 0 } else { state.sealed_bytes };
         bytes >= due_bytes || state.failure.is_some() || state.must_settle
     }
 
@@ -136,9 +136,13 @@ impl Journal {
     }
 
     fn settle_sealed(&self, sealed: &mut SealedFiles, pacing: &mut dyn Pacing) -> Result<Settled, LogError> {
+        // The entries so far have to get into the files that are sealed.
+        let last_round = self.state.lock().waiting.last();
+        if let Some(round) = last_round {
+            self.commit_up_to(&round);
+        }
         let (sealed_end, round_failure) = {
             let mut writer = self.writer.lock();
-            self.write_round(&mut writer);
             sealed.numbers.extend(writer.seal());
             let mut state = self.state.lock();
             // A file that has failed is never used again, and a full disk needs the room.

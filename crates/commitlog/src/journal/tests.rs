@@ -62,6 +62,7 @@ struct Server {
     journal: Option<Arc<Journal>>,
     writers: [Writer; 3],
     appends: u64,
+    round_share_bytes: u64,
 }
 
 fn values(view: &LogView) -> Vec<String> {
@@ -76,8 +77,12 @@ fn values(view: &LogView) -> Vec<String> {
 
 impl Server {
     fn new(seed: u64) -> Self {
-        let mut server =
-            Self { volume: FaultyVolume::new(seed), journal: None, writers: Default::default(), appends: 0 };
+        Self::with_share(seed, JournalOptions::default().round_share_bytes)
+    }
+
+    fn with_share(seed: u64, round_share_bytes: u64) -> Self {
+        let volume = FaultyVolume::new(seed);
+        let mut server = Self { volume, journal: None, writers: Default::default(), appends: 0, round_share_bytes };
         server.start();
         server.writers.iter_mut().for_each(|writer| writer.is_exact = true);
         server
@@ -86,7 +91,8 @@ impl Server {
     fn start(&mut self) {
         self.journal = None;
         self.writers.iter_mut().for_each(|writer| (writer.log, writer.added) = (None, None));
-        let sizes = JournalOptions { log_sync_bytes: 500, ..JournalOptions::default() };
+        let sizes =
+            JournalOptions { log_sync_bytes: 500, round_share_bytes: self.round_share_bytes, ..Default::default() };
         self.journal = Journal::open(Arc::new(self.volume.clone()), sizes).ok();
         for (writer, directory) in self.writers.iter_mut().zip(DIRECTORIES) {
             // One log keeps no batches in memory, so that its entries are read back.
@@ -276,9 +282,10 @@ proptest! {
     #[test]
     fn no_order_of_steps_and_failed_syncs_loses_anything_durable(
         seed: u64,
+        round_share_bytes in prop::sample::select(vec![1, u64::MAX]),
         phases in prop::collection::vec((prop::collection::vec(step(), 0..25), prop::bool::weighted(0.25)), 1..6),
     ) {
-        let mut server = Server::new(seed);
+        let mut server = Server::with_share(seed, round_share_bytes);
         for (steps, syncs_fail) in phases {
             server.volume.fail_syncs(syncs_fail.then_some(ErrorKind::Other));
             server.run(&steps);

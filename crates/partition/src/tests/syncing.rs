@@ -161,8 +161,20 @@ async fn entries_that_could_not_be_written_back_leave_the_journal_with_their_del
 
 #[tokio::test]
 async fn the_partitions_of_one_request_share_one_round() {
+    assert_eq!(rounds_for_four_partitions(u64::MAX).await, 1);
+}
+
+#[tokio::test]
+async fn partitions_beyond_the_share_of_their_stream_are_acknowledged_after_later_rounds() {
+    assert_eq!(rounds_for_four_partitions(1).await, 4);
+}
+
+async fn rounds_for_four_partitions(round_share_bytes: u64) -> u64 {
     let volume = GatedVolume::default();
-    let node = Node::new(Arc::new(volume.clone()), |config| config.log_workers = 1);
+    let node = Node::new(Arc::new(volume.clone()), |config| {
+        config.log_workers = 1;
+        config.syncs.journal.round_share_bytes = round_share_bytes;
+    });
     let partitions = [0, 1, 2, 3].map(|number| node.open(number));
     // First records create files, each at its own pace.
     for partition in &partitions {
@@ -175,7 +187,8 @@ async fn the_partitions_of_one_request_share_one_round() {
     for answer in crate::hand_over_together(std::pin::pin!(request)).await {
         answer.await.unwrap().unwrap();
     }
-    assert_eq!(volume.directory(JOURNAL_DIRECTORY).list().unwrap()[0].bytes, 2 * 4096, "a header and one round");
+    // The header and each round take one block.
+    volume.directory(JOURNAL_DIRECTORY).list().unwrap()[0].bytes / 4096 - 1
 }
 
 #[tokio::test]

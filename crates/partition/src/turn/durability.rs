@@ -3,7 +3,7 @@
 //! | how a log is synced | when | why |
 //! |---|---|---|
 //! | by the journal | few bytes | one sync serves all partitions |
-//! | by a syncer's thread | many bytes | writing them twice would cost more than a sync |
+//! | by a syncer's thread | many bytes, or a full journal | writing them twice would cost more than a sync |
 //! | in the turn | the journal or a thread is not available | |
 //!
 //! The outcome of a sync outside of the turn comes back as an event, and the partition goes on appending meanwhile.
@@ -19,6 +19,9 @@ use crate::turn::event::Event;
 use crate::turn::journal_commit::Member;
 use crate::turn::task::{NextSync, Turn};
 use crate::write::{SyncJob, SyncOutcome, Synced};
+
+/// Publishes of this size are batches. Their publishers keep several in flight, so a wait for them only idles the disk.
+const GATHERED_BYTES_MAX: u64 = 8 * 1024;
 
 impl Turn<'_> {
     pub(super) fn is_sync_deferred(&mut self) -> bool {
@@ -38,8 +41,9 @@ impl Turn<'_> {
             let Some(sync) = open.log.prepare_sync()?.map(Arc::new) else { return Ok(()) };
             let asked_at = server.clock.elapsed();
             let is_large = sync.bytes() > server.sync_rules.journal.entry_bytes_max;
+            let has_journal = server.settler.is_journal_usable(asked_at);
             if !is_large
-                && server.settler.is_journal_usable(asked_at)
+                && has_journal
                 && let Some(journaled) = server.settler.journal().add(&partition.context.directory, &sync)
             {
                 open.has_journaled = true;
@@ -48,7 +52,7 @@ impl Turn<'_> {
                     sync: Arc::clone(&sync),
                     journaled,
                 });
-            } else if is_large && host.syncers.can_run() {
+            } else if (is_large || has_journal) && host.syncers.can_run() {
                 let partition = Arc::clone(partition);
                 host.syncers
                     .queue(SyncJob::new(Arc::clone(&sync), move |synced| partition.post(Event::Synced(synced))));
@@ -84,7 +88,9 @@ impl Turn<'_> {
         self.follow_append();
 
         let Some(Replica { open, .. }) = self.core.state.replica().filter(|_| is_alone) else { return NextSync::Now };
-        open.batch_wait.on_synced(pending_before.saturating_sub(open.pending.len()), 0, took);
+        let answered = pending_before.saturating_sub(open.pending.len());
+        let are_small = sync.bytes() < GATHERED_BYTES_MAX.saturating_mul(answered as u64);
+        open.batch_wait.on_synced(if are_small { answered } else { 0 }, 0, took);
         NextSync::AfterGathering
     }
 

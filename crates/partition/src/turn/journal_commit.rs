@@ -1,7 +1,8 @@
 //! Commits the journal's rounds, as a job of the log workers.
 //!
-//! The first entry of a round queues the job behind all turns that wait, so these join the round. After the sync, the
-//! job queues the turns of its partitions, and then itself again. One thread can do all of this without waking another.
+//! The first entry queues the job behind all turns that wait, so these join the round unless they take long. After the
+//! sync, the job queues the turns of its partitions, and then itself again. One thread can do all of this without
+//! waking another.
 
 use std::sync::Arc;
 
@@ -35,7 +36,7 @@ pub(super) struct Member {
     pub(super) journaled: JournaledSync,
 }
 
-/// The members of the round under way. Those that a failure or a panic leaves here sync their own files.
+/// The members that wait during a round. Those that a panic leaves here sync their own files.
 struct Round(std::vec::IntoIter<Member>);
 
 impl JournalCommit {
@@ -51,20 +52,32 @@ impl JournalCommit {
         }
     }
 
-    /// Syncs the journal for the partitions that wait, and tells them.
+    /// Syncs the next round of the journal, and tells its partitions.
     pub(crate) fn commit_round(&self) {
         let mut round = Round(Vec::from_iter(self.0.lock().members.drain(..)).into_iter());
         let members = round.0.as_slice();
         let Some(host) = members.first().map(|first| Arc::clone(&first.partition.host)) else { return };
-        let log_count = members.len();
         let is_large = members.iter().map(|member| member.sync.bytes()).sum::<u64>() >= LARGE_ROUND_BYTES;
         // The messages of other replicas must not wait for this disk.
         let has_peers = members.iter().any(|member| member.partition.is_replicated());
-        let commit = || host.server.pacer.time_round(|| members.iter().all(|member| member.journaled.commit()));
-        let is_durable = if is_large || has_peers { host.workers.blocking(commit) } else { commit() };
-        if is_durable {
-            host.server.metrics.journaled_syncs.increment(log_count as u64);
-            round.0.by_ref().for_each(|member| member.report(SyncOutcome::Journaled { log_count }));
+        // A settling writes rounds too. Their members must not wait for a further one.
+        let is_needed = || members.iter().all(|member| member.journaled.outcome().is_none());
+        let commit = || host.server.pacer.time_round(|| host.server.settler.journal().commit_next_round(is_needed));
+        if is_large || has_peers {
+            host.workers.blocking(commit)
+        } else {
+            commit()
+        }
+
+        let mut members = Vec::from_iter(round.0.by_ref());
+        self.0.lock().members.extend(members.extract_if(.., |member| member.journaled.outcome().is_none()));
+        let is_durable = |member: &Member| member.journaled.outcome() == Some(true);
+        let log_count = members.iter().filter(|member| is_durable(member)).count();
+        host.server.metrics.journaled_syncs.increment(log_count as u64);
+        for member in members {
+            let outcome =
+                if is_durable(&member) { SyncOutcome::Journaled { log_count } } else { SyncOutcome::JournalFailed };
+            member.report(outcome);
         }
         host.server.settler.on_round_committed();
     }

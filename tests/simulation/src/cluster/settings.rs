@@ -194,6 +194,7 @@ impl Settings {
         syncs.ring_bytes_max = [16, 48, 48, 64, 64][dice.index(5)] * 1024;
         syncs.journal.settle_bytes = 500 + dice.below(16_000);
         syncs.journal.log_sync_bytes = syncs.journal.settle_bytes / 4;
+        syncs.journal.round_share_bytes = syncs.journal.settle_bytes / 16;
         syncs
     }
 

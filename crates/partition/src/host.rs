@@ -109,7 +109,7 @@ impl PartitionHost {
             file_workers: Workers::named("file-worker", config.log_workers),
             housekeepers: Workers::named("housekeeper", HOUSEKEEPERS_MAX),
             syncers: Workers::named("syncer", config.log_workers),
-            workers: Workers::new(config.log_workers, cores / 2),
+            workers: Workers::new(config.log_workers, cores),
             compactors: Workers::named("compactor", config.compactors),
             scrubbers: Workers::named("scrubber", 1),
         };

@@ -21,7 +21,7 @@
 //! regular work on it. Logs and roles know a `PartitionContext`, but not the partition that they belong to.
 //!
 //! Half as many threads as cores are usually at work. Another joins when one syncs, or when a turn has waited for a
-//! millisecond (`turn/workers`).
+//! millisecond (`turn/workers`). Streams take turns at these threads (`turn/fair_queue`).
 //!
 //! Spans of publishes are made in the partition (`partition/write/spans`), so every listener gets them. Their context
 //! is a header of the message. The leader sends the context of its `append` span beside the batch, never in it.

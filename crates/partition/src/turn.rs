@@ -4,6 +4,7 @@ mod activity;
 mod durability;
 mod duties;
 mod event;
+mod fair_queue;
 mod file_turn;
 mod hand_over;
 mod journal_commit;

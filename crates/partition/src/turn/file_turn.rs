@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use crate::partition::Partition;
 use crate::state::Core;
 use crate::turn::event::{Command, Event};
+use crate::turn::fair_queue::Lane;
 use crate::turn::log_job::Scratch;
 use crate::turn::workers::{Abandoned, AfterTurn, Job};
 
@@ -49,6 +50,10 @@ impl Job for FileTurn {
             partition.host.workers.queue(Arc::clone(partition) as _);
         }
         AfterTurn::Rest
+    }
+
+    fn lane(&self) -> Lane {
+        self.partition.lane()
     }
 
     fn abandon(self: Arc<Self>, cause: Abandoned) {

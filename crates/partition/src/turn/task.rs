@@ -15,6 +15,7 @@ use crate::errors::PublishError;
 use crate::partition::Partition;
 use crate::state::Core;
 use crate::turn::event::{Command, Event};
+use crate::turn::fair_queue::Lane;
 use crate::turn::file_turn::FileTurn;
 use crate::turn::log_job::Scratch;
 use crate::turn::workers::{Abandoned, AfterTurn, Job};
@@ -52,6 +53,10 @@ impl Job for Partition {
             return AfterTurn::Rest;
         }
         self.carry_out(core, scratch)
+    }
+
+    fn lane(&self) -> Lane {
+        Lane::Stream(self.context.stream_id)
     }
 
     fn abandon(self: Arc<Self>, cause: Abandoned) {

@@ -3,20 +3,24 @@
 //!
 //! Waking a thread costs more than most turns do. So a pool may keep few threads at work, which take one job after the
 //! other. While jobs wait for these, one more thread watches the queue. It joins them if a job has waited for too long,
-//! and the next one watches. So a turn that stalls on the disk delays the others only for a moment.
+//! and the next one watches. More threads than processors would only take time from the listeners. So beyond that
+//! number, a thread joins only in place of one that has stalled, such as on the disk.
 
 use std::cell::Cell;
-use std::collections::VecDeque;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread::{Builder, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
+use crate::turn::fair_queue::{FairQueue, Lane};
+
 /// How long a job waits for the threads that are at work, before another one joins them.
 const TIMEOUT: Duration = Duration::from_millis(1);
+/// A job that runs for longer probably waits for the disk, and so needs no processor.
+const STALL_TIME: Duration = Duration::from_millis(4);
 
 thread_local! {
     /// The address of the pool that this thread belongs to, or 0.
@@ -30,6 +34,11 @@ pub(crate) trait Job: Send + Sync + 'static {
 
     /// Does a bounded piece of work.
     fn run(self: Arc<Self>, scratch: &mut Self::Scratch) -> AfterTurn;
+
+    /// Where it waits for its turn.
+    fn lane(&self) -> Lane {
+        Lane::Common
+    }
 
     /// There will be no more turns: give the answers that the job owes.
     fn abandon(self: Arc<Self>, cause: Abandoned);
@@ -63,19 +72,21 @@ struct Shared<J: ?Sized> {
     threads_max: usize,
     /// Up to this many threads are at work without a job having to wait.
     eager_max: usize,
+    /// Up to this many are at work while jobs wait, not counting those that have stalled.
+    busy_max: usize,
     /// The name of the threads, which a number follows.
     name: &'static str,
 }
 
 struct Queue<J: ?Sized> {
-    jobs: VecDeque<Arc<J>>,
+    jobs: FairQueue<Arc<J>>,
     /// How many jobs have left the queue.
     taken: u64,
     threads: Vec<JoinHandle<()>>,
     /// What wakes each idle thread. The last one is woken first, because its memory is still in the caches.
     idle: Vec<Arc<Condvar>>,
-    /// How many threads have a job.
-    working: usize,
+    /// When each job that is under way has begun.
+    working: Vec<Instant>,
     /// How many of them wait in [`Workers::blocking`].
     blocked: usize,
     /// Whether a thread was woken or started, and has not looked at the queue yet.
@@ -101,10 +112,10 @@ impl<J: Job + ?Sized> fmt::Debug for Workers<J> {
 }
 
 impl<J: Job + ?Sized> Workers<J> {
-    /// Creates a pool of at most `threads_max` threads that append, of which `eager_max` are usually enough. None of
-    /// them runs yet.
-    pub(crate) fn new(threads_max: usize, eager_max: usize) -> Self {
-        Self::of("log-worker", threads_max.max(1), eager_max.max(1))
+    /// Creates a pool of at most `threads_max` threads that append, on a machine with this many processors. None
+    /// of them runs yet.
+    pub(crate) fn new(threads_max: usize, processor_count: usize) -> Self {
+        Self::of("log-worker", threads_max.max(1), processor_count.max(2))
     }
 
     /// Creates a pool for jobs that all take long, so each gets a thread at once.
@@ -117,19 +128,20 @@ impl<J: Job + ?Sized> Workers<J> {
         Self::of("caller", 0, 0)
     }
 
-    fn of(name: &'static str, threads_max: usize, eager_max: usize) -> Self {
+    fn of(name: &'static str, threads_max: usize, busy_max: usize) -> Self {
+        let eager_max = busy_max / 2;
         let queue = Queue {
-            jobs: VecDeque::new(),
+            jobs: FairQueue::default(),
             taken: 0,
             threads: Vec::new(),
             idle: Vec::new(),
-            working: 0,
+            working: Vec::new(),
             blocked: 0,
             is_waking: false,
             is_watched: false,
             phase: Phase::Open,
         };
-        Self { shared: Arc::new(Shared { queue: Mutex::new(queue), threads_max, eager_max, name }) }
+        Self { shared: Arc::new(Shared { queue: Mutex::new(queue), threads_max, eager_max, busy_max, name }) }
     }
 
     /// Whether jobs run on threads of their own, beside the caller.
@@ -154,7 +166,7 @@ impl<J: Job + ?Sized> Workers<J> {
     /// Whether no job waits or runs.
     pub(crate) fn is_idle(&self) -> bool {
         let queue = self.shared.queue.lock();
-        queue.jobs.is_empty() && queue.working == 0
+        queue.jobs.is_empty() && queue.working.is_empty()
     }
 
     /// Runs a part of a turn that is known to wait. Other jobs get another thread at once.
@@ -167,7 +179,7 @@ impl<J: Job + ?Sized> Workers<J> {
     /// reaches the caller. Returns the job of each turn.
     pub(crate) fn run_queued(&self) -> Vec<Arc<J>> {
         let (mut scratch, mut worked) = (J::Scratch::default(), Vec::new());
-        let next = || self.shared.queue.lock().jobs.pop_front();
+        let next = || self.shared.queue.lock().jobs.pop(Instant::now());
         while let Some(job) = next() {
             if Arc::clone(&job).run(&mut scratch) == AfterTurn::Again {
                 requeue(&self.shared, Arc::clone(&job));
@@ -189,7 +201,7 @@ impl<J: Job + ?Sized> Workers<J> {
             drop(queue);
             return jobs.into_iter().for_each(|job| abandon(job, Abandoned::Stopped));
         }
-        queue.jobs.extend(jobs);
+        jobs.into_iter().for_each(|job| self.shared.push(&mut queue, job));
         self.shared.call_thread(&mut queue);
     }
 
@@ -202,7 +214,7 @@ impl<J: Job + ?Sized> Workers<J> {
     pub(crate) fn abandon_all(&self) {
         let mut queue = self.shared.queue.lock();
         queue.phase = Phase::Stopped;
-        let unstarted = std::mem::take(&mut queue.jobs);
+        let unstarted = queue.jobs.take_all();
         drop(queue);
         unstarted.into_iter().for_each(|job| abandon(job, Abandoned::Stopped));
     }
@@ -211,13 +223,8 @@ impl<J: Job + ?Sized> Workers<J> {
     /// each ends after its present turn.
     pub(crate) fn stop(&self, finish: bool) {
         let mut queue = self.shared.queue.lock();
-        let unstarted = if finish && !queue.threads.is_empty() {
-            queue.phase = Phase::Finishing;
-            VecDeque::new()
-        } else {
-            queue.phase = Phase::Stopped;
-            std::mem::take(&mut queue.jobs)
-        };
+        queue.phase = if finish && !queue.threads.is_empty() { Phase::Finishing } else { Phase::Stopped };
+        let unstarted = if queue.phase == Phase::Stopped { queue.jobs.take_all() } else { Vec::new() };
         let threads = std::mem::take(&mut queue.threads);
         queue.idle.drain(..).for_each(|idle| _ = idle.notify_one());
         drop(queue);
@@ -231,6 +238,12 @@ impl<J: Job + ?Sized> Workers<J> {
 }
 
 impl<J: Job + ?Sized> Shared<J> {
+    fn push(&self, queue: &mut Queue<J>, job: Arc<J>) {
+        // Without threads, the order must not depend on how long the jobs take.
+        let lane = if self.threads_max == 0 { Lane::Common } else { job.lane() };
+        queue.jobs.push(lane, job);
+    }
+
     /// Wakes or starts a thread if the waiting jobs need one to take or watch them. That thread calls the next.
     fn call_thread(self: &Arc<Self>, queue: &mut Queue<J>) {
         if queue.jobs.is_empty() || queue.is_waking || (queue.is_watched && !self.has_room(queue)) {
@@ -243,7 +256,12 @@ impl<J: Job + ?Sized> Shared<J> {
     }
 
     fn has_room(&self, queue: &Queue<J>) -> bool {
-        queue.working.saturating_sub(queue.blocked) < self.eager_max
+        queue.working.len().saturating_sub(queue.blocked) < self.eager_max
+    }
+
+    fn has_free_processor(&self, queue: &Queue<J>, now: Instant) -> bool {
+        let stalled = queue.working.iter().filter(|began| now - **began >= STALL_TIME).count();
+        queue.working.len().saturating_sub(stalled.max(queue.blocked)) < self.busy_max
     }
 
     fn start_thread(self: &Arc<Self>, queue: &mut Queue<J>) {
@@ -263,19 +281,24 @@ impl<J: Job + ?Sized> Shared<J> {
         }
     }
 
-    /// The next job, waiting for one; `None` when the thread is to end. A thread that `is_at_work` needs no room.
-    fn next_job(self: &Arc<Self>, bell: &Arc<Condvar>, mut is_at_work: bool) -> Option<Arc<J>> {
+    /// The next job, waiting for one; `None` when the thread is to end. `began` is when the thread began its last job.
+    fn next_job(self: &Arc<Self>, bell: &Arc<Condvar>, began: &mut Option<Instant>) -> Option<Arc<J>> {
         let mut queue = self.queue.lock();
-        if is_at_work {
-            queue.working -= 1;
-        } else {
-            queue.is_waking = false;
+        let own = queue.working.iter().position(|at| Some(*at) == *began);
+        let mut is_at_work = own.is_some();
+        match own {
+            Some(position) => _ = queue.working.swap_remove(position),
+            None => queue.is_waking = false,
         }
         loop {
-            if (is_at_work || self.has_room(&queue) || queue.phase != Phase::Open)
-                && let Some(job) = queue.jobs.pop_front()
+            let now = Instant::now();
+            let may_go_on = is_at_work && self.has_free_processor(&queue, now);
+            if (may_go_on || self.has_room(&queue) || queue.phase != Phase::Open)
+                && let Some(job) = queue.jobs.pop(now)
             {
-                (queue.taken, queue.working) = (queue.taken + 1, queue.working + 1);
+                queue.taken += 1;
+                queue.working.push(now);
+                *began = Some(now);
                 self.call_thread(&mut queue);
                 return Some(job);
             }
@@ -326,8 +349,10 @@ impl<J: Job + ?Sized> Drop for Workers<J> {
 /// What each thread runs.
 fn work<J: Job + ?Sized>(shared: &Arc<Shared<J>>) {
     OWN_POOL.set(Arc::as_ptr(shared).addr());
-    let (mut scratch, bell, mut is_at_work) = (J::Scratch::default(), Arc::new(Condvar::new()), false);
-    while let Some(job) = shared.next_job(&bell, std::mem::replace(&mut is_at_work, true)) {
+    let mut scratch = J::Scratch::default();
+    let bell = Arc::new(Condvar::new());
+    let mut began = None;
+    while let Some(job) = shared.next_job(&bell, &mut began) {
         let turn = catch_unwind(AssertUnwindSafe(|| Arc::clone(&job).run(&mut scratch)));
         match turn {
             Ok(AfterTurn::Rest) => {}
@@ -349,7 +374,7 @@ fn requeue<J: Job + ?Sized>(shared: &Shared<J>, job: Arc<J>) {
         drop(queue);
         return abandon(job, Abandoned::Stopped);
     }
-    queue.jobs.push_back(job);
+    shared.push(&mut queue, job);
 }
 
 /// Abandons a job. If that panics, neither the thread nor the jobs after it are harmed.

@@ -1,3 +1,4 @@
+use std::collections::VecDeque;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
@@ -139,7 +140,7 @@ impl Job for Counted {
 
 #[test]
 fn no_job_is_left_in_the_queue_whenever_it_comes() {
-    for workers in [Workers::new(1, 1), Workers::new(3, 1), Workers::new(4, 2), Workers::named("all", 3)] {
+    for workers in [Workers::new(1, 1), Workers::new(3, 1), Workers::new(4, 4), Workers::named("all", 3)] {
         let (done, count) = sync_channel(100);
         for round in 0..500 {
             let burst = 1 + round % 7;

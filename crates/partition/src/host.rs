@@ -411,6 +411,11 @@ impl PartitionHost {
         clean_stop::end(&*self.server.volume)
     }
 
+    /// Lets background work rest after a step, if publishers need the disk. It takes at most 100 ms.
+    pub async fn yield_to_publishers(&self) {
+        self.server.pacer.rest().await;
+    }
+
     /// Whether work beside the partitions' turns, such as compaction, may go on.
     pub fn may_work(&self) -> ControlFlow<()> {
         if self.is_stopping.load(Ordering::SeqCst) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }

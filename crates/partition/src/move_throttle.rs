@@ -23,6 +23,8 @@ const WAIT_MAX: Duration = Duration::from_millis(100);
 const PUSHES_PER_SECOND: u64 = 20;
 /// The most bytes that a copy gets in a round, unless some copy has larger batches.
 const QUANTUM_BYTES_MAX: u64 = 512 * 1024;
+/// A copy yields to publishers only while it is this many times as fast as its log grows.
+const RESTING_RATE_FACTOR: u64 = 2;
 
 /// A replica that a move adds, and that is not in sync yet.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -113,6 +115,7 @@ struct Copying {
     batch_bytes: u64,
     has_read_log_end: bool,
     log_bytes: Option<u64>,
+    sent_at: Option<Duration>,
     sent: RateMeter,
     written: RateMeter,
 }
@@ -177,6 +180,14 @@ impl MoveThrottle {
         }
     }
 
+    /// When the copy has sent its last push, if it can afford a rest. It cannot if it gains too little on the
+    /// producers, or has reached the end of the log and is about to be in sync.
+    pub(crate) fn may_rest_since(&mut self, replica: &NewReplica, now: Duration) -> Option<Duration> {
+        let copying = self.copies.get_mut(replica).filter(|copying| !copying.has_read_log_end)?;
+        let is_gaining = copying.sent.rate(now)? > copying.written.rate(now)?.saturating_mul(RESTING_RATE_FACTOR);
+        copying.sent_at.filter(|_| is_gaining)
+    }
+
     /// Pays for a push within the allowance, and counts it as sent. The error says when to ask for the allowance
     /// again. The leader drops the batches meanwhile, so a copy that waits holds no memory.
     pub(crate) fn pay(&mut self, replica: &NewReplica, push: ReadPush, now: Duration) -> Result<(), Duration> {
@@ -187,6 +198,8 @@ impl MoveThrottle {
         if let Some(copying) = self.copies.get_mut(replica) {
             copying.credit_bytes = copying.credit_bytes.saturating_sub(push.bytes);
             copying.sent.add(push.bytes, now);
+            copying.sent_at = Some(now);
+            copying.has_read_log_end |= push.reaches_log_end;
             self.sent.add(push.bytes, now);
             self.sent_bytes = self.sent_bytes.saturating_add(push.bytes);
             self.sent_at = Some(now);

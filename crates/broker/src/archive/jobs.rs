@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use liftbridge_commitlog::{LogView, RetentionLimits, SegmentSummary};
@@ -11,13 +12,15 @@ use liftbridge_partition::{LogKey, Partition, ReadFailure, RunState, retention_l
 use liftbridge_tiered_storage::{ArchiveError, Job, LeaderLog, LogRead, Round};
 use liftbridge_types::internal_streams::SCHEMAS;
 use liftbridge_types::{ArchivePointer, ObjectId, Offset, StreamSettings};
+use tokio::time::Instant;
 
-use crate::housekeeping_state::CompactedArchives;
 use crate::node::Node;
 use crate::streams::Inflow;
 use crate::streams::LocalStream;
 
 const READ_BYTES: usize = 1024 * 1024;
+/// For how long a round yields to publishers at most. The next one has all that they publish meanwhile.
+const YIELD_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// What was asked of a round.
 #[derive(Debug, Default)]
@@ -32,6 +35,7 @@ pub(super) struct Led {
     pub(super) replica: Arc<Partition>,
     /// The end of the messages that this round has to upload. `None` until its first job.
     goal: Option<Offset>,
+    yields_until: Instant,
 }
 
 /// How far the work for one partition has come.
@@ -52,9 +56,12 @@ pub(super) fn led_here(node: &Node) -> Vec<Led> {
     streams.retain(|stream| !Inflow::of(&stream.settings.topic_configs).is_some_and(Inflow::is_mount));
     // Schemas come last, so that the round has those of all messages that it takes from this server.
     streams.sort_unstable_by_key(|stream| (stream.name.as_str() == SCHEMAS.name, stream.id));
+    let yields_until = Instant::now() + YIELD_TIME_MAX;
     let of_stream = |stream: &Arc<LocalStream>| -> Vec<Led> {
         let replicas = stream.partitions.iter().filter_map(|partition| partition.leading_replica());
-        replicas.map(|replica| Led { stream: Arc::clone(stream), replica: Arc::clone(replica), goal: None }).collect()
+        replicas
+            .map(|replica| Led { stream: Arc::clone(stream), replica: Arc::clone(replica), goal: None, yields_until })
+            .collect()
     };
     streams.iter().flat_map(of_stream).collect()
 }
@@ -99,9 +106,10 @@ impl Led {
         };
         let key = (self.stream.id, name.partition);
         let log = view.map(|view| LedLog {
+            node,
+            yields_until: self.yields_until,
             replica: Arc::clone(&self.replica),
             key,
-            compacted_archives: &node.compacted_archives,
             compared_end: view.compared_end().max(agreed.tombstones_end()),
             view,
             may_skip_damage: agreed.isr.len() == agreed.replicas.len(),
@@ -181,14 +189,22 @@ pub(super) fn lack_of_key(node: &Node, agreed: &AgreedPartition) -> Option<Strin
 }
 
 struct LedLog<'a> {
+    node: &'a Node,
+    yields_until: Instant,
     replica: Arc<Partition>,
     key: LogKey,
-    compacted_archives: &'a CompactedArchives,
     view: LogView,
     /// The upload has read no value that a record before this offset replaces.
     compared_end: Offset,
     /// Whether all replicas are in sync. Otherwise one that is away may have the records that are damaged here.
     may_skip_damage: bool,
+}
+
+impl LedLog<'_> {
+    /// A tight disk needs the room that the upload makes.
+    fn may_yield(&self) -> bool {
+        Instant::now() < self.yields_until && !self.node.replicas.archive.backlog.lock().is_disk_tight
+    }
 }
 
 impl LeaderLog for LedLog<'_> {
@@ -201,12 +217,18 @@ impl LeaderLog for LedLog<'_> {
     }
 
     fn on_replaced(&self, pointer: &ArchivePointer) {
-        self.compacted_archives.on_replaced(self.key, pointer, self.compared_end);
+        self.node.compacted_archives.on_replaced(self.key, pointer, self.compared_end);
     }
 
     fn read(&self, offsets: Range<Offset>) -> BoxFuture<'_, LogRead> {
         Box::pin(async move {
-            match self.replica.read_stored(&self.view, offsets, READ_BYTES).await {
+            let read = self.replica.read_stored(&self.view, offsets, READ_BYTES).await;
+            // A rest after each of 10,000 small partitions would take too long.
+            let bytes: usize = read.iter().flatten().map(|batch| batch.bytes().len()).sum();
+            if bytes >= READ_BYTES / 2 && self.may_yield() {
+                self.node.replicas.host.yield_to_publishers().await;
+            }
+            match read {
                 _ if self.replica.published_state().tombstones_end() > self.compared_end => {
                     LogRead::Failed("tombstones were removed during the upload: raise the delete retention".to_owned())
                 }

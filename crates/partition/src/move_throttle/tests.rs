@@ -208,3 +208,15 @@ fn rates_are_unknown_at_first_and_then_cover_the_recent_past() {
     assert_near(rates.sent, MEGABYTE);
     assert_near(rates.written, 2 * MEGABYTE);
 }
+
+#[test]
+fn a_copy_rests_only_while_it_gains_on_the_producers_and_has_not_reached_the_end() {
+    let mut sender = Sender::default();
+    sender.add("b", 1000);
+    sender.add("b", 1000).written_per_millisecond = 400;
+    sender.add("b", 1000).bytes = 1000;
+    sender.limit(MEGABYTE);
+    sender.run(10);
+    let may_rest = sender.logs.iter().map(|log| sender.throttle.may_rest_since(&log.replica, sender.now).is_some());
+    assert_eq!(Vec::from_iter(may_rest), [true, false, false]);
+}

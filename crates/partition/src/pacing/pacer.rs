@@ -10,7 +10,7 @@ use liftbridge_commitlog::Volume;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::clock::Clock;
-use crate::pacing::timetable::{Effort, Timetable};
+use crate::pacing::timetable::{Effort, REST_MAX, Timetable};
 
 /// How often a waiting thread asks whether its work has become urgent.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
@@ -94,9 +94,40 @@ impl Pacer {
         }
         let line = self.must_yield().then(|| self.wait_in_line(|| is_ended() || is_urgent()));
         // The next in line has to find this step running.
-        self.timetable.lock().begin_step();
+        let step = self.step_at_once(effort);
         drop(line);
+        step
+    }
+
+    /// Begins a step of work that must not block its thread. Such work rests until [`Self::rest_left`] is zero.
+    pub(crate) fn step_at_once(&self, effort: Effort) -> Step<'_> {
+        self.timetable.lock().begin_step();
         Step { pacer: self, effort, began: self.clock.elapsed() }
+    }
+
+    /// For how long such work rests before it asks again, if its last step has ended at `since`.
+    pub(crate) fn rest_left(&self, since: Duration) -> Duration {
+        let timetable = self.timetable.lock();
+        let wait = timetable.disk_wait(since, self.clock.elapsed());
+        // The running step may end sooner.
+        let wait = if timetable.has_running_step() { wait.min(LOOK_INTERVAL) } else { wait };
+        drop(timetable);
+        if wait.is_zero() || self.must_yield() { wait } else { Duration::ZERO }
+    }
+
+    /// Rests after a step that has just ended.
+    pub(crate) async fn rest(&self) {
+        let since = self.clock.elapsed();
+        // A clock that stands still, as in tests, must not make the rest endless.
+        let mut rested = Duration::ZERO;
+        loop {
+            let left = self.rest_left(since);
+            if left.is_zero() || rested >= REST_MAX {
+                return;
+            }
+            tokio::time::sleep(left).await;
+            rested += left;
+        }
     }
 
     fn wait_in_line(&self, is_urgent: impl Fn() -> bool) -> MutexGuard<'_, VecDeque<ThreadId>> {

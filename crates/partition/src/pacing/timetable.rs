@@ -71,6 +71,10 @@ impl Timetable {
         }
     }
 
+    pub(super) fn has_running_step(&self) -> bool {
+        self.running_count > 0
+    }
+
     pub(super) fn begin_step(&mut self) {
         self.running_count += 1;
     }

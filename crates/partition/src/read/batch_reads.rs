@@ -9,6 +9,7 @@ use liftbridge_commitlog::{Batch, LogView, TimeGoal, TimeSearch, TimedOffset};
 use liftbridge_types::{LeaderEpoch, Offset};
 
 use crate::archive_reads::ReadClient;
+use crate::pacing::Effort;
 use crate::partition::{Partition, TimeNotes};
 use crate::read::delivery::Form;
 use crate::read::read_budget::ReadShare;
@@ -163,13 +164,14 @@ impl Partition {
     }
 
     /// Batches from the local files with their expired records, and without aborted and hidden ones. See
-    /// `ForwardReader::read`.
+    /// `ForwardReader::read`. The read counts as a step of background work.
     pub async fn read_stored(
         self: &Arc<Self>,
         view: &LogView,
         offsets: Range<Offset>,
         bytes_max: usize,
     ) -> Result<Vec<Batch>, ReadFailure> {
+        let _step = self.context.server.pacer.step_at_once(Effort::Disk);
         let read = self.look_in_files(view, move |view| view.reader(offsets.start).read(offsets.end, bytes_max));
         match Isolation::ReadCommitted.screen(view, read.await?) {
             Err(removed) if removed.end <= view.log_start() => Ok(Vec::new()),

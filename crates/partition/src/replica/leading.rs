@@ -2,6 +2,7 @@
 //! sent. The replication core decides when.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_commitlog::{AppendError, Batch, Damage, ReadError, Shortage};
@@ -11,6 +12,7 @@ use liftbridge_types::{BrokerId, Offset, Timestamp};
 use crate::errors::PublishError;
 use crate::housekeeping::begin_at;
 use crate::move_throttle::{Allowance, NewReplica, ReadPush};
+use crate::pacing::Effort;
 use crate::replica::metadata_change::MetadataChange;
 use crate::state::{LogFailed, OpenLog, refusal_for, stable_end};
 use crate::turn::PeerEvent;
@@ -141,7 +143,7 @@ impl Leading<'_> {
 
     /// The same within the limit of moves, if a move is adding the follower. The error says when to try again.
     fn read_throttled(&mut self, to: &BrokerId, start: Offset, bytes_max: usize) -> Result<Vec<Batch>, Duration> {
-        let context = &self.open.context;
+        let context = Arc::clone(&self.open.context);
         let replica = NewReplica { stream: context.stream_id, partition: context.route.partition, server: to.clone() };
         let log_bytes = self.open.log.size_bytes();
         let now = context.server.clock.elapsed();
@@ -150,6 +152,12 @@ impl Leading<'_> {
             Allowance::Bytes(bytes) => usize::try_from(bytes).unwrap_or(usize::MAX),
             Allowance::WaitUntil(until) => return Err(until),
         };
+        let pacer = &context.server.pacer;
+        let resting_since = context.server.move_throttle.lock().may_rest_since(&replica, now);
+        if let Some(rest) = resting_since.map(|since| pacer.rest_left(since)).filter(|rest| !rest.is_zero()) {
+            return Err(now + rest);
+        }
+        let _step = resting_since.map(|_| pacer.step_at_once(Effort::Disk));
         let mut batches = self.read_continuing(start, bytes_max.min(allowed_bytes));
         let mut bytes: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
         // A read may return a little more than it was asked for.
@@ -161,7 +169,7 @@ impl Leading<'_> {
             first_batch_bytes: batches.first().map_or(0, |batch| batch.bytes().len() as u64),
             reaches_log_end: batches.last().is_some_and(|last| last.header().end_offset() >= self.open.log.log_end()),
         };
-        self.open.context.server.move_throttle.lock().pay(&replica, push, now)?;
+        context.server.move_throttle.lock().pay(&replica, push, now)?;
         Ok(batches)
     }
 

@@ -108,3 +108,14 @@ async fn a_log_that_is_being_closed_takes_no_log_worker() {
     volume.open_gate();
     paused.await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn work_that_must_not_block_rests_for_a_bounded_time() {
+    let node = busy_node(&MemoryVolume::default());
+    let began = tokio::time::Instant::now();
+    node.host.yield_to_publishers().await;
+    assert_eq!(began.elapsed(), Duration::ZERO, "no step has earned a rest");
+    let _hung = node.host.server.pacer.step_at_once(Effort::Disk);
+    node.host.yield_to_publishers().await;
+    assert_eq!(began.elapsed(), Duration::from_millis(100));
+}

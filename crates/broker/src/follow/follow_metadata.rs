@@ -258,9 +258,10 @@ async fn delete(node: &Arc<Node>, deleted: &DeletedStream) -> bool {
     let replicas = Arc::clone(&node.replicas);
     let DeletedStream { id, name } = deleted.clone();
     let removed = spawn_blocking(move || {
-        let garbage = directories::mark_deleted(&*replicas.volume, id, &name)?;
+        let garbage = directories::mark_deleted(&*replicas.volume, id, &name);
+        // Also after a failure, because the next try does not know these replicas any more.
         closed.iter().for_each(|replica| replica.on_directory_gone());
-        replicas.host.remove_garbage(garbage)
+        replicas.host.remove_garbage(garbage?)
     });
     let removed = removed.await;
     match removed {

@@ -30,6 +30,14 @@ pub fn keep_up_to(bytes_max: usize) {
     *UNUSED.lock() = Unused::up_to(bytes_max);
 }
 
+/// Frees the buffers that were not used since the last call. Call it every few seconds, so that the memory of a burst
+/// returns to the system.
+pub fn free_stale() {
+    let stale = UNUSED.lock().take_stale();
+    // Freeing may call the kernel, so it happens without the lock.
+    drop(stale);
+}
+
 /// An empty buffer with room for `capacity` bytes, and for up to an eighth more.
 pub fn with_capacity(capacity: usize) -> Vec<u8> {
     let mut buffer = take(capacity);
@@ -85,13 +93,15 @@ impl Drop for InUse {
 struct Unused {
     /// The oldest comes first.
     buffers: VecDeque<Vec<u8>>,
+    /// How many of the oldest were here at the last look for stale ones.
+    stale_count: usize,
     bytes: usize,
     bytes_max: usize,
 }
 
 impl Unused {
     const fn up_to(bytes_max: usize) -> Self {
-        Self { buffers: VecDeque::new(), bytes: 0, bytes_max }
+        Self { buffers: VecDeque::new(), stale_count: 0, bytes: 0, bytes_max }
     }
 
     /// One huge buffer must not evict all others.
@@ -103,7 +113,20 @@ impl Unused {
     fn take(&mut self, capacity: usize) -> Option<Vec<u8>> {
         let fitting = capacity..=capacity + capacity / SLACK_DIVISOR;
         let index = self.buffers.iter().rposition(|buffer| fitting.contains(&buffer.capacity()))?;
-        self.buffers.remove(index).inspect(|buffer| self.bytes -= buffer.capacity())
+        self.remove(index)
+    }
+
+    fn remove(&mut self, index: usize) -> Option<Vec<u8>> {
+        let buffer = self.buffers.remove(index)?;
+        self.bytes -= buffer.capacity();
+        self.stale_count -= usize::from(index < self.stale_count);
+        Some(buffer)
+    }
+
+    fn take_stale(&mut self) -> Vec<Vec<u8>> {
+        let stale = (0..self.stale_count).filter_map(|_| self.remove(0)).collect();
+        self.stale_count = self.buffers.len();
+        stale
     }
 
     /// Returns the buffers for which there is no room any more.
@@ -112,9 +135,8 @@ impl Unused {
         self.buffers.push_back(buffer);
         let mut evicted = Vec::new();
         while self.bytes > self.bytes_max
-            && let Some(oldest) = self.buffers.pop_front()
+            && let Some(oldest) = self.remove(0)
         {
-            self.bytes -= oldest.capacity();
             evicted.push(oldest);
         }
         evicted
@@ -134,5 +156,17 @@ mod tests {
         let taken = [500, 1001, 800, 800].map(|wanted| unused.take(wanted).map(|buffer| buffer.capacity()));
         assert_eq!(taken, [None, None, Some(900), None]);
         assert_eq!(unused.bytes, 1000);
+    }
+
+    #[test]
+    fn a_buffer_is_freed_if_it_was_not_used_between_two_looks() {
+        let mut unused = Unused::up_to(2000);
+        unused.put(Vec::with_capacity(500));
+        unused.put(Vec::with_capacity(900));
+        assert!(unused.take_stale().is_empty());
+        let used = unused.take(500).unwrap();
+        unused.put(used);
+        assert_eq!(Vec::from_iter(unused.take_stale().iter().map(Vec::capacity)), [900]);
+        assert_eq!(unused.bytes, 500);
     }
 }

@@ -1,5 +1,6 @@
 //! Reads the frames of one connection. A frame takes its user's memory as its bytes arrive.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::{BufMut as _, Bytes};
@@ -24,6 +25,8 @@ const FIRST_BYTES: usize = 16 * 1024;
 const GROWTH: usize = 4;
 /// The most that earlier frames count for. So a frame gets at most 2 MiB before its own bytes arrive.
 const REMEMBERED_BYTES_MAX: usize = 512 * 1024;
+/// The buffers of frames with these sizes have a power of two. So a few of them serve frames of all sizes in turn.
+const ROUNDED_BYTES: Range<usize> = 1024 * 1024..16 * 1024 * 1024;
 
 /// The requests of one connection.
 #[derive(Debug, Default)]
@@ -58,11 +61,12 @@ impl Requests {
         let mut frame = Vec::new();
         // A reused buffer may be a little larger than what the client is charged for.
         let mut capacity = 0;
+        let capacity_max = if ROUNDED_BYTES.contains(&length) { length.next_power_of_two() } else { length };
         let mut read_deadline = ReadDeadline::new(time);
         while let missing @ 1.. = length - frame.len() {
             if frame.len() == capacity {
                 let shown = frame.len().max(self.largest_bytes.min(REMEMBERED_BYTES_MAX));
-                capacity = length.min(FIRST_BYTES.max(GROWTH * shown));
+                capacity = capacity_max.min(FIRST_BYTES.max(GROWTH * shown));
                 if !claim.try_resize(capacity) {
                     wait_for_room(claim, capacity, time).await?;
                     // The wait was not the client's fault.
@@ -71,7 +75,7 @@ impl Requests {
                 let arrived = buffers::into_bytes(std::mem::replace(&mut frame, buffers::with_capacity(capacity)));
                 frame.extend_from_slice(&arrived);
             }
-            let room = capacity - frame.len();
+            let room = missing.min(capacity - frame.len());
             let read = timeout_at(read_deadline.deadline(), source.read_buf(&mut (&mut frame).limit(room))).await;
             let Ok(count @ 1..) = read.map_err(|_| Closing::new("slow", TooSlow::of(claim.owner())))? else {
                 return Ok(None);
@@ -81,8 +85,9 @@ impl Requests {
             }
             self.largest_bytes = self.largest_bytes.max(frame.len());
         }
-        if !claim.try_resize(room_to_decode(&frame)) {
-            wait_for_room(claim, room_to_decode(&frame), time).await?;
+        let needed_bytes = room_to_decode(&frame) + capacity_max - length;
+        if !claim.try_resize(needed_bytes) {
+            wait_for_room(claim, needed_bytes, time).await?;
         }
         Ok(Some(buffers::into_bytes(frame)))
     }
@@ -127,6 +132,16 @@ mod tests {
             assert!(Requests::default().read(&mut source, 100 * MIB, &mut claim, TIME).await.is_err());
             assert_eq!((pool.used(), began.elapsed()), (held, TIME));
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_frame_in_a_larger_buffer_ends_at_its_length_and_counts_for_the_whole_buffer() {
+        let sent = vec![0; 4 * MIB];
+        let pool = pool(512 * MIB);
+        let mut source = &sent[..];
+        let mut claim = pool.claim(None);
+        let frame = Requests::default().read(&mut source, 3 * MIB, &mut claim, TIME).await.unwrap().unwrap();
+        assert_eq!([frame.len(), source.len(), pool.used()], [3 * MIB, MIB, 4 * MIB]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -60,7 +60,9 @@ use start_error::StartError;
 use stop::{FAST_GRACE, stop};
 
 /// The memory of large buffers that wait for the next request or read.
-const UNUSED_BUFFER_BYTES_MAX: usize = 32 * 1024 * 1024;
+const UNUSED_BUFFER_BYTES_MAX: usize = 128 * 1024 * 1024;
+/// Those that wait for this long, or up to twice as long, are freed.
+const UNUSED_BUFFER_TIME: Duration = Duration::from_secs(5);
 
 /// The socket of `liftbridge-admin --local`, in the data directory.
 const LOCAL_SOCKET: &str = "admin.sock";
@@ -108,10 +110,20 @@ pub(crate) fn run(
     let shares = if config.schemas.listen.is_some() { shares.with_registry(limit) } else { shares };
     let prepared =
         Prepared { config, process, arguments, keys, shares, log_files_max: descriptors::share_of_logs(limit) };
+    if has_process {
+        runtime.spawn(free_stale_buffers());
+    }
     let outcome = runtime.block_on(start_and_serve(prepared, supervisor));
     // The remaining tasks have no more work that matters to a client or another server.
     runtime.shutdown_timeout(FAST_GRACE);
     outcome
+}
+
+async fn free_stale_buffers() {
+    loop {
+        tokio::time::sleep(UNUSED_BUFFER_TIME).await;
+        liftbridge_commitlog::buffers::free_stale();
+    }
 }
 
 /// Reads the master keys that can be read. If the settings ask for encryption of all data, including the metadata,

@@ -6,6 +6,7 @@ mod compile_cost;
 mod cost_estimate;
 mod documents;
 mod encode;
+mod in_place;
 mod leniency;
 mod meter;
 mod pattern;
@@ -28,6 +29,7 @@ use serde_json::Value;
 use self::checker::Checker;
 use self::cost_estimate::CostEstimate;
 use self::documents::Documents;
+use self::in_place::InPlaceChecker;
 use self::value_schemas::ValueSchemas;
 use crate::budget::Budget;
 use crate::bundle::Import;
@@ -48,6 +50,7 @@ const COMPILER_STACK_BYTES: usize = 32 * 1024 * 1024;
 pub(crate) struct JsonSchema {
     documents: Documents,
     checker: Checker,
+    in_place: Option<InPlaceChecker>,
     /// The deepest nesting of a value. A deeper one could overflow the stack in its check.
     depth_max: usize,
     pub(crate) pattern_bytes: usize,
@@ -90,9 +93,11 @@ impl JsonSchema {
             Checker::costly(&documents, &estimate, estimate.step_costs(applied))
         };
         let checker = built.map_err(|error| InvalidSchema::new(at_its_field(Mismatch::new(&error), &error)))?;
+        let in_place = is_quick.then(|| InPlaceChecker::of(&documents, &estimate)).flatten();
         Ok(Self {
             documents,
             checker,
+            in_place,
             depth_max,
             pattern_bytes: estimate.pattern_bytes(),
             named_types: NamedTypes::Decoded,
@@ -101,6 +106,11 @@ impl JsonSchema {
 
     pub(crate) fn is_costly(&self) -> bool {
         matches!(self.checker, Checker::Costly(_))
+    }
+
+    /// How often it was compiled. Each time takes memory.
+    pub(crate) fn checker_count(&self) -> usize {
+        1 + usize::from(self.in_place.is_some())
     }
 
     pub(crate) fn forms(&self, text: &str) -> Forms {
@@ -121,6 +131,9 @@ impl JsonSchema {
     }
 
     pub(crate) fn check(&self, text: &[u8]) -> Result<(), Mismatch> {
+        if self.in_place.as_ref().is_some_and(|checker| checker.accepts(text, self.depth_max)) {
+            return Ok(());
+        }
         work::check_long_text(text)?;
         let value: Value = serde_json::from_slice(text).map_err(Mismatch::no_json)?;
         if work::repeats_name(text, &value) {

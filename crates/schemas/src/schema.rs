@@ -65,6 +65,7 @@ impl Schema {
         };
 
         let pattern_bytes = if let Language::Json(json) = &language { json.pattern_bytes } else { 0 };
+        let copy_count = if let Language::Json(json) = &language { json.checker_count() } else { 1 };
         let is_costly = match &language {
             Language::Avro(avro) => avro.is_costly(),
             Language::Protobuf(_) => false,
@@ -81,7 +82,7 @@ impl Schema {
             is_costly,
             is_costly_to_encode,
             compile_steps: budget.spent(),
-            memory_bytes: MEMORY_BYTES_MIN + MEMORY_PER_BYTE * bundle.bytes() + pattern_bytes,
+            memory_bytes: MEMORY_BYTES_MIN + copy_count * (MEMORY_PER_BYTE * bundle.bytes() + pattern_bytes),
         })
     }
 

@@ -7,6 +7,7 @@
 use std::error::Error;
 use std::sync::Arc;
 
+use jsonschema::json::SerdeJson;
 use jsonschema::{Retrieve, Uri, ValidationError};
 use serde_json::{Map, Value};
 
@@ -95,7 +96,7 @@ pub(super) fn dry_run(
     let schema_steps = SCHEMA_STEPS + estimate.resource_count * (16 + estimate.id_bytes_max / 64);
     let id_bytes = estimate.id_bytes_max;
     // The validator of the dry run never runs, so any keyword can stand in.
-    let options = checker::options(documents, estimate)
+    let options = checker::options::<SerdeJson>(documents, estimate)
         .with_retriever(retriever)
         .with_keyword("pattern", |_, _, _| Ok(Box::new(UniqueItems(false))))
         .with_keyword(COST_KEYWORD, move |schema, _, location| {

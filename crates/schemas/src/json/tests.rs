@@ -7,6 +7,8 @@ use liftbridge_types::SchemaType::Json;
 use proptest::prelude::*;
 use proptest::sample::select;
 
+use super::JsonSchema;
+use crate::budget::Budget;
 use crate::testing::{
     CSV, FITS, JSON, Table, bounded, check, compile, damaged_text, decode, encode, forms, joined, nested, quoted,
     round_trip, schema, try_schema,
@@ -397,4 +399,44 @@ fn no_long_chain_of_subschemas_overflows_the_stack_in_a_comparison() {
             assert!(chain("true").reads(&chain("false"), false).is_err(), "{keyword}");
         }
     });
+}
+
+const QUICK: &str = "{'type':'object','required':['id'],'additionalProperties':{'items':{'$ref':'#'}},'properties':{
+    'id':{'type':'integer','minimum':1},'name':{'pattern':'^a','maxLength':3},'kind':{'enum':[1,'é',[{}]]},
+    'tags':{'uniqueItems':true},'next':{'$ref':'#'}}}";
+const QUICK_VALUE: &str = r#"{"id":1,"name":"a\u00e9:","kind":1.0,"tags":[[1],[2],{"a":1}],"next":{"id":2,"x":[]}}"#;
+
+/// The same schema with the check in place, and without it.
+static BOTH: LazyLock<[JsonSchema; 2]> = LazyLock::new(|| {
+    let compile = || JsonSchema::compile(&quoted(QUICK), &[], &Budget::new(usize::MAX)).unwrap();
+    [compile(), JsonSchema { in_place: None, ..compile() }]
+});
+
+#[test]
+fn an_ordinary_value_is_accepted_in_place_and_all_others_get_the_full_check() {
+    let accepts = |text: &str| BOTH[0].in_place.as_ref().unwrap().accepts(quoted(text).as_bytes(), 2);
+    assert!(accepts("{'id':1,'name':'a:','next':{'id':2}}"));
+    let wide = format!("{{'id':1,{}}}", joined(100, ",", |it| format!("'{it}':0")));
+    for other in [
+        "{'id':0}",
+        "{'id':0,'id':1}",
+        r"{'id':0,'\u0069d':1}",
+        "{'id':1,'$serde_json::private::RawValue':'1'}",
+        "{'id':1,'next':{'id':1,'next':{'id':1}}}",
+        "{'id':1,'tags':[1,1.0]}",
+        "{'id':1}x",
+        &wide,
+    ] {
+        assert!(!accepts(other), "{other}");
+    }
+    assert!(BOTH[0].check(quoted(&wide).as_bytes()).is_ok());
+}
+
+proptest! {
+    #[test]
+    fn the_check_in_place_changes_no_verdict(text in damaged_text(QUICK_VALUE)) {
+        prop_assert!(BOTH[1].check(QUICK_VALUE.as_bytes()).is_ok());
+        let [in_place, full] = BOTH.each_ref().map(|schema| schema.check(text.as_bytes()).map_err(|it| it.to_string()));
+        prop_assert_eq!(in_place, full);
+    }
 }

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::hash::{Hash, Hasher};
 
-use jsonschema::json::{cmp, unique};
+use jsonschema::json::{Array as _, Json, Node as _, cmp, unique};
 use jsonschema::{Keyword, ValidationError};
 use serde_json::Value;
 
@@ -13,16 +13,20 @@ const PAIRED_ITEMS_MAX: usize = 15;
 /// The keyword, with its value in the schema.
 pub(super) struct UniqueItems(pub(super) bool);
 
-impl<'i> Keyword<'i> for UniqueItems {
-    fn validate(&self, value: &'i Value) -> Result<(), ValidationError<'i>> {
-        if !self.is_valid(value) {
+impl<'i, F: Json> Keyword<'i, F> for UniqueItems {
+    fn validate(&self, value: F::Node<'i>) -> Result<(), ValidationError<'i>> {
+        if !<Self as Keyword<'i, F>>::is_valid(self, value) {
             return Err(ValidationError::custom("the value has non-unique elements"));
         }
         Ok(())
     }
 
-    fn is_valid(&self, value: &'i Value) -> bool {
-        !self.0 || value.as_array().is_none_or(|items| are_unique(items))
+    fn is_valid(&self, value: F::Node<'i>) -> bool {
+        match value.as_array().filter(|_| self.0) {
+            None => true,
+            Some(items) if items.len() <= PAIRED_ITEMS_MAX => items.is_unique(),
+            Some(_) => Value::as_array(&value.to_value()).is_none_or(|items| are_unique(items)),
+        }
     }
 }
 

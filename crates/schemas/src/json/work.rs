@@ -51,7 +51,13 @@ pub(super) fn check_long_text(text: &[u8]) -> Result<(), Mismatch> {
 /// Whether an object in this JSON has a name twice. Readers differ in the member that they take. A name that
 /// makes `serde_json` unwrap its object counts too.
 pub(super) fn repeats_name(text: &[u8], parsed: &Value) -> bool {
-    // Each member in the text has one colon outside of strings, and parsing keeps only one member for each name.
+    // Parsing keeps only one member for each name.
+    name_count(text) != Some(member_count(parsed))
+}
+
+/// How many members are written in this JSON. `None` if a name makes `serde_json` unwrap its object.
+pub(super) fn name_count(text: &[u8]) -> Option<usize> {
+    // Each member has one colon outside of strings.
     let mut colons = 0;
     let mut rest = text;
     while let [byte, after @ ..] = rest {
@@ -61,7 +67,7 @@ pub(super) fn repeats_name(text: &[u8], parsed: &Value) -> bool {
             continue;
         }
         if is_private_name(rest) {
-            return true;
+            return None;
         }
 
         // Skips to the end of the string.
@@ -74,7 +80,7 @@ pub(super) fn repeats_name(text: &[u8], parsed: &Value) -> bool {
             }
         }
     }
-    colons != member_count(parsed)
+    Some(colons)
 }
 
 /// `rest` begins with a quote.

@@ -8,7 +8,7 @@ use liftbridge_auth::Owner;
 use liftbridge_commitlog::{Batch, BatchError};
 use liftbridge_partition::{Isolation, ReadBatches};
 use liftbridge_queues::{
-    DeliveredOffsets, Delivery, LogSlice, Offer, ReadBuffer, StreamPartition, TakeLimits, WorkerId,
+    DeliveredOffsets, Delivery, LogSlice, Offer, OfferKind, ReadBuffer, StreamPartition, TakeLimits, WorkerId,
 };
 use liftbridge_types::Offset;
 use tokio::time::Instant;
@@ -26,6 +26,8 @@ const SHORT_BUFFER_TTL: Duration = Duration::from_millis(50);
 /// A read has this much for each wanted message, up to the limit.
 const MESSAGE_READ_BYTES: usize = 4096;
 const READ_BYTES_MAX: usize = 1024 * 1024;
+/// Available messages can lie scattered over a batch. Passing this many records for each costs less than halving it.
+const AVAILABLE_SPREAD: u64 = 16;
 /// Batches that the dispatcher only looks at are not cut, and their reads are of a middle size.
 const LOOK_LIMITS: TakeLimits = TakeLimits { count: 64, bytes: usize::MAX, takes_whole_batches: true };
 
@@ -179,10 +181,20 @@ impl QueueInner {
             Goal::Deliver { want, byte_limit: ByteLimit::Hard, .. } => TakeLimits { bytes: usize::MAX, ..want },
             Goal::Look => LOOK_LIMITS,
         };
-        let batch = buffer.batch_slice(offer.offsets.start, cut_to)?.ok_or(Unreadable::TRANSIENT)?;
-        if let Goal::Deliver { want, byte_limit: ByteLimit::Hard, .. } = goal
-            && batch.unpacked_bytes().max(batch.bytes().len()) > want.bytes
-        {
+        let is_too_large = |batch: &Batch| match goal {
+            Goal::Deliver { want, byte_limit: ByteLimit::Hard, .. } => {
+                batch.unpacked_bytes().max(batch.bytes().len()) > want.bytes
+            }
+            Goal::Deliver { .. } | Goal::Look => false,
+        };
+        let mut cut = |count| buffer.batch_slice(offer.offsets.start, TakeLimits { count, ..cut_to });
+        let spread = if offer.kind == OfferKind::Available { AVAILABLE_SPREAD } else { 1 };
+        let batch = match cut(cut_to.count.saturating_mul(spread))? {
+            Some(wide) if is_too_large(&wide) => cut(cut_to.count)?,
+            wide => wide,
+        };
+        let batch = batch.ok_or(Unreadable::TRANSIENT)?;
+        if is_too_large(&batch) {
             return Ok(TakeStep::Full);
         }
 

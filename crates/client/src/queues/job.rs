@@ -115,7 +115,7 @@ impl Drop for Job {
 fn failure(kind: QueueOutcome, error: impl Display, delay: Option<Duration>) -> Outcome {
     let mut error = error.to_string();
     error.truncate(error.floor_char_boundary(ERROR_BYTES_MAX));
-    Outcome { kind, error, delay_ms: delay.map(|delay| delay.as_millis().try_into().unwrap_or(u64::MAX)) }
+    Outcome { kind, error: Some(error), delay_ms: delay.map(|delay| delay.as_millis().try_into().unwrap_or(u64::MAX)) }
 }
 
 impl IntoFuture for Settled {

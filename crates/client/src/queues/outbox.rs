@@ -31,13 +31,14 @@ pub(super) struct HandoutId {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Outcome {
     pub(super) kind: QueueOutcome,
-    pub(super) error: String,
+    /// Not an empty text for none, because comparing two of those takes long on some processors.
+    pub(super) error: Option<String>,
     pub(super) delay_ms: Option<u64>,
 }
 
 impl Outcome {
     pub(super) fn plain(kind: QueueOutcome) -> Self {
-        Self { kind, error: String::new(), delay_ms: None }
+        Self { kind, error: None, delay_ms: None }
     }
 }
 
@@ -135,7 +136,7 @@ impl Request {
             serial: id.serial,
             offsets: Some(v1::OffsetSpan { start: offsets.start, end: offsets.end }),
             outcome: outcome.kind.into(),
-            error: outcome.error.clone(),
+            error: outcome.error.clone().unwrap_or_default(),
             delay_ms: outcome.delay_ms,
         };
         self.entries.iter().map(wire).collect()

@@ -99,7 +99,10 @@ impl Batch {
         let mut walk = Walk::new(self.header);
         while let Some(record) = walk.step(&plain)? {
             let offset = start.plus(u64::from(record.offset_delta));
-            if part.contains(&offset) && stays(offset) {
+            if offset >= part.end {
+                break;
+            }
+            if offset >= part.start && stays(offset) {
                 record.encode_into(&mut bytes, later).map_err(|fault| walk.error(fault))?;
                 record_count += 1;
             }

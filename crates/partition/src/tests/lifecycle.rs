@@ -104,6 +104,16 @@ async fn leave_behind(volume: &Arc<dyn Volume>, is_paused: bool) -> (Offset, Off
 }
 
 #[tokio::test]
+async fn a_partition_that_begins_paused_removes_the_files_that_retention_had_released() {
+    let volume: Arc<dyn Volume> = Arc::new(GatedVolume::default());
+    leave_behind(&volume, true).await;
+    let storage = volume.directory(&crate::testing::spec(0).directory);
+    storage.create("00000000000000000000.log.deleted").unwrap();
+    let _partition = Node::new(Arc::clone(&volume), |_| {}).open_with(0, |spec| spec.paused = true);
+    assert!(storage.list().unwrap().iter().all(|file| !file.name.ends_with(".deleted")));
+}
+
+#[tokio::test]
 async fn a_partition_that_begins_paused_shows_how_far_it_goes_and_keeps_nothing_open() {
     for is_paused in [true, false] {
         let files = GatedVolume::default();

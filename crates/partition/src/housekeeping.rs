@@ -20,7 +20,7 @@ pub(crate) use compaction_pass::CompactionPass;
 pub use keys::{ChangeKeys, PartitionKeys};
 pub(crate) use keys::{KeysReply, look_at_keys};
 pub use log_options::retention_limits;
-pub(crate) use maintenance::LogMaintenance;
+pub(crate) use maintenance::{FileRemoval, LogMaintenance};
 pub use pace::Pace;
 pub(crate) use remover::Remover;
 pub(crate) use scrubbing::ScrubPass;

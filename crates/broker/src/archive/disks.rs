@@ -32,7 +32,9 @@ pub(super) async fn watch_disk(node: Weak<Node>) {
 
 fn is_tight(node: &Node) -> bool {
     let volume = &node.replicas.volume;
-    volume.free_bytes().zip(volume.size_bytes()).is_some_and(|(free, size)| free < size / 100 * FREE_PERCENT_MIN)
+    let has_little = |(free, size): (u64, u64)| free < size / 100 * FREE_PERCENT_MIN;
+    // On a tiny disk, that percentage is less than publishers need.
+    volume.free_bytes().zip(volume.size_bytes()).is_some_and(has_little) || node.replicas.host.full_disk().is_some()
 }
 
 /// Renews the backlog, its metrics and its trouble.

@@ -29,6 +29,15 @@ pub(crate) struct LogMaintenance<'a> {
     schedule: &'a mut Schedule,
 }
 
+/// When the files go that a cleaning releases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FileRemoval {
+    /// Within seconds, if publishers need the disk.
+    Paced,
+    /// The caller looks at the free space next.
+    AtOnce,
+}
+
 impl<'a> LogMaintenance<'a> {
     /// The work on this partition's log; `None` if the log is not open.
     pub(crate) fn new(partition: &'a Arc<Partition>, core: &'a mut Core) -> Option<Self> {
@@ -121,7 +130,7 @@ impl<'a> LogMaintenance<'a> {
     ///
     /// Schedules the next cleaning only if more records can become removable by time alone. Otherwise the next
     /// append schedules it.
-    pub(crate) fn clean(&mut self, trimmed_to: Offset) -> Result<(), AppendError> {
+    pub(crate) fn clean(&mut self, trimmed_to: Offset, removal: FileRemoval) -> Result<(), AppendError> {
         let context = &self.partition.context;
         let high_watermark = self.replica.role.high_watermark();
         unless_short(self.replica.open.save_producers(high_watermark))?;
@@ -147,7 +156,7 @@ impl<'a> LogMaintenance<'a> {
             );
             log.trim(end, high_watermark)
         });
-        if context.server.remover.is_wanted() {
+        if removal == FileRemoval::Paced && context.server.remover.is_wanted() {
             context.server.remover.remove_files(&context.directory, log.take_released());
         }
         self.replica.follow_log_start();

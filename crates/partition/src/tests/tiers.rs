@@ -3,11 +3,12 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use liftbridge_commitlog::{MemoryVolume, TimeGoal, TimedOffset};
+use liftbridge_commitlog::{MemoryVolume, TimeGoal, TimedOffset, Volume as _};
 use liftbridge_types::{ArchivePointer, LeaderEpoch, Offset, Timestamp};
 
 use super::compacting::{publish_keys, settle_to};
 use crate::archive_reads::{ArchiveFuture, ArchiveReads, ArchivedBlock, ComingBlock, ReturningReader};
+use crate::pacing::Effort;
 use crate::testing::Node;
 
 /// An archive that only answers searches by Kafka's time, and not at once. It finds offset 1.
@@ -40,6 +41,21 @@ impl ArchiveReads for Searched {
             Ok(pointer.offsets().contains(&found.offset).then_some(found))
         })
     }
+}
+
+#[tokio::test]
+async fn shed_files_are_gone_at_once_although_publishers_need_the_disk() {
+    let volume = MemoryVolume::new();
+    let node = Node::new(Arc::new(volume.clone()), |config| config.archive = Some(Arc::new(Searched)));
+    let partition = node.open_with(0, |spec| (spec.settings.segment_max_bytes, spec.settings.tiered) = (1, true));
+    publish_keys(&partition, "a b c d").await;
+    let pointer = ArchivePointer { end: Offset::new(3), ..ArchivePointer::default() };
+    partition.published_state().show_archived(Some(Arc::new(pointer)));
+    node.host.server.pacer.time_round(|| ());
+    let _other_work = node.host.server.pacer.step_at_once(Effort::Disk);
+    partition.shed_archived(Offset::new(3)).await;
+    let files = volume.directory(&partition.context.directory).list().unwrap();
+    assert_eq!(files.iter().filter(|file| file.name.contains(".log")).count(), 1);
 }
 
 #[tokio::test]

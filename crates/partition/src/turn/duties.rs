@@ -8,7 +8,7 @@ use liftbridge_replication::Explanation;
 use liftbridge_types::Offset;
 use tokio::sync::oneshot;
 
-use crate::housekeeping::{ChangeKeys, KeysReply, LogMaintenance, look_at_keys};
+use crate::housekeeping::{ChangeKeys, FileRemoval, KeysReply, LogMaintenance, look_at_keys};
 use crate::producers::{ProducersQuery, ProducersReport};
 use crate::replica::{Replica, RoleHere};
 use crate::state::{State, Until};
@@ -80,7 +80,7 @@ impl Turn<'_> {
     /// Removes what retention and truncation allow, and has the rest compacted.
     pub(crate) fn clean_now(&mut self) {
         let trimmed_to = self.core.metadata.assignment.trimmed_to;
-        self.maintain(|log| log.clean(trimmed_to));
+        self.maintain(|log| log.clean(trimmed_to, FileRemoval::Paced));
     }
 
     /// Removes the archived records before `end`, to make room.
@@ -88,7 +88,7 @@ impl Turn<'_> {
         let published = &self.context.published_state;
         let end = end.min(published.archived_end()).min(published.seen().high_watermark);
         let start = end.max(self.core.metadata.assignment.trimmed_to);
-        self.maintain(|log| log.clean(start));
+        self.maintain(|log| log.clean(start, FileRemoval::AtOnce));
     }
 
     /// Sends a view of the log, if it can be opened.

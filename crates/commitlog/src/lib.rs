@@ -154,7 +154,6 @@ pub use reader::{ForwardReader, LogView, SegmentSummary};
 pub use record::{RECORD_HEADERS_MAX, Record, RecordFault, RecordTooLarge};
 pub use recovery::RecoveryReport;
 pub use rehearsal::Rehearsal;
-pub use release::remove_released_files;
 pub use reverse_reader::ReverseReader;
 pub use scrub::Scrubbed;
 pub use small_file::replace_file;

@@ -6,7 +6,8 @@ use crate::checkpoint::Checkpoint;
 use crate::error::LogError;
 use crate::file_names;
 use crate::known_damage::KNOWN_DAMAGE;
-use crate::storage::Storage;
+use crate::release::remove_found;
+use crate::storage::{FileEntry, Storage};
 
 /// The ends of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,7 +33,24 @@ impl LogEnds {
     /// # Errors
     /// When the medium cannot be read.
     pub fn of_parked(storage: &dyn Storage) -> Result<Option<Self>, LogError> {
-        let files = storage.list().map_err(|error| LogError::new("list", ".", error))?;
+        Self::of_files(storage, &list(storage)?)
+    }
+
+    /// Like [`Self::of_parked`], for the owner of a log that stays closed. If it finds the ends, it also tries to
+    /// remove the files that retention had released before a crash. Otherwise the opening does that.
+    ///
+    /// # Errors
+    /// As [`Self::of_parked`].
+    pub fn of_parked_with_cleanup(storage: &dyn Storage) -> Result<Option<Self>, LogError> {
+        let files = list(storage)?;
+        let Some(ends) = Self::of_files(storage, &files)? else { return Ok(None) };
+        let released = files.into_iter().map(|file| file.name).filter(|it| it.ends_with(file_names::RELEASED_SUFFIX));
+        // The ends are right without this, and the next opening reports the error.
+        drop(remove_found(storage, &Vec::from_iter(released)));
+        Ok(Some(ends))
+    }
+
+    fn of_files(storage: &dyn Storage, files: &[FileEntry]) -> Result<Option<Self>, LogError> {
         let log_files = files.iter().filter_map(|file| Some((file_names::parse_log(&file.name)?, file.bytes)));
         let mut segments: Vec<(Offset, u64)> = log_files.collect();
         segments.sort_unstable();
@@ -57,6 +75,10 @@ impl LogEnds {
             damaged,
         }))
     }
+}
+
+fn list(storage: &dyn Storage) -> Result<Vec<FileEntry>, LogError> {
+    storage.list().map_err(|error| LogError::new("list", ".", error))
 }
 
 #[cfg(test)]

@@ -19,16 +19,6 @@ pub(crate) fn release(storage: &dyn Storage, name: &str) -> Result<Option<String
     }
 }
 
-/// Removes the files that retention has released in a log that is not open. Opening the log does that too.
-///
-/// # Errors
-/// When the storage fails.
-pub fn remove_released_files(storage: &dyn Storage) -> Result<(), LogError> {
-    let files = storage.list().map_err(|error| LogError::new("list", ".", error))?;
-    let released = files.into_iter().map(|file| file.name).filter(|name| name.ends_with(RELEASED_SUFFIX));
-    remove_found(storage, &Vec::from_iter(released))
-}
-
 /// The second phase, for files that an earlier process renamed, perhaps without syncing the directory. A crash after
 /// the unlinking could undo some renames and not others, so this function syncs the renames first.
 pub(crate) fn remove_found(storage: &dyn Storage, released: &[String]) -> Result<(), LogError> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use liftbridge_commitlog::{
-    AppendError, CommitLog, Damage, DecidedEnds, LogEnds, OpenError, RecoveryReport, SyncPolicy, remove_released_files,
+    AppendError, CommitLog, Damage, DecidedEnds, LogEnds, OpenError, RecoveryReport, SyncPolicy,
 };
 use liftbridge_replication::Role;
 
@@ -59,14 +59,8 @@ impl LogOpening<'_> {
     /// Finds out how far the log goes. One start may have thousands of paused partitions, so a log is only opened
     /// if its files do not tell, or if records before the committed start have to be removed.
     pub(crate) fn ends(&self) -> Result<(LogEnds, DecidedEnds), NotOpened> {
-        let storage = self.context.storage();
-        match LogEnds::of_parked(&*storage) {
+        match LogEnds::of_parked_with_cleanup(&*self.context.storage()) {
             Ok(Some(ends)) if ends.log_start >= self.metadata.assignment.trimmed_to => {
-                // A crash may have come before their removal, and the log may stay closed for long.
-                if let Err(error) = remove_released_files(&*storage) {
-                    let error = self.context.in_place(&error);
-                    tracing::warn!(error, "files with deleted messages stay until their partition is resumed");
-                }
                 let decided = DecidedEnds::at(ends.high_watermark);
                 return Ok((ends, decided));
             }

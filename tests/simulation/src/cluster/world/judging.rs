@@ -48,7 +48,11 @@ impl World {
             }
             Said::Committed { partition, end } => self.on_committed(number, partition, end),
             Said::CommittedAtPowerCut { partition, end } => self.on_committed_at_power_cut(partition, end),
-            Said::Leads { partition, leadership } => self.on_leads(number, partition, leadership),
+            Said::Leads { partition, leadership } => {
+                // Retention may have run as the log was closed for a pause, where no removal is seen.
+                self.note_log_start(number, partition);
+                self.on_leads(number, partition, leadership)
+            }
             Said::Offline { partition, reason } => {
                 self.trace.tell(format!("{:?} {partition} is offline on server {number}: {reason}", self.now));
                 if is_irreconcilable(&reason) && !self.is_given_up(partition) {

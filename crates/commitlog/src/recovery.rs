@@ -210,7 +210,8 @@ impl Recovery<'_> {
         };
         let summary = self.believable_summary(file)?.filter(fits);
         let segment = match summary {
-            Some(summary) if epochs_found => Segment::from_summary(&summary), // S1
+            // A longer file may also be an older copy from before a compaction, with its batches in other places.
+            Some(summary) if epochs_found && summary.log_bytes == file.bytes => Segment::from_summary(&summary), // S1
             _ => {
                 let plan = WalkPlan {
                     file_name: &file_names::log(file.base),

@@ -271,6 +271,31 @@ fn s3_a_segment_that_vanished_is_reported_as_damaged() {
 }
 
 #[test]
+fn s1_the_index_of_a_compacted_file_is_not_used_for_an_older_copy_of_that_file() {
+    let options = LogOptions { compaction: Some(CompactionOptions::default()), ..options() };
+    let storage = MemoryVolume::default().directory("log");
+    let (mut log, _) = CommitLog::open(storage.clone(), options).unwrap();
+    for offset in 0..40_u64 {
+        let mut builder = BatchBuilder::new();
+        let key = (offset % 4 == 1).then_some(b"replaced".as_slice());
+        builder.push(key, format!("value {offset:020}").as_bytes(), &[]).unwrap();
+        log.append(&mut builder, LeaderEpoch::new(1), Timestamp::EPOCH).unwrap();
+    }
+    log.park(Offset::new(40)).unwrap();
+    let first = file_names::log(Offset::ZERO);
+    let older_copy = bytes_of(&storage, &first);
+    compact(&mut log, 40).unwrap();
+    log.close().unwrap();
+    assert!(bytes_of(&storage, &first).len() < older_copy.len());
+
+    overwrite(&storage, &first, &older_copy);
+    let (log, report) = open(&storage);
+    let (good, bad) = survey(&log);
+    assert_eq!((report.damaged, bad), (vec![], vec![]));
+    assert!((0..40).filter(|offset| offset % 4 != 1).all(|offset| good.contains(&offset)));
+}
+
+#[test]
 fn s5_a_merge_that_was_not_finished_is_read_up_to_the_next_old_segment() {
     let compaction = Some(CompactionOptions::default());
     let options = LogOptions { compaction, ..options() };

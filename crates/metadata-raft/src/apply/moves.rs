@@ -10,7 +10,7 @@ use liftbridge_types::BrokerId;
 
 use crate::cluster_event::ClusterEvent;
 use crate::cluster_state::ClusterState;
-use crate::command::{Command, MoveSelection, PartitionName, SetBalancing};
+use crate::command::{Command, MoveSelection, NETWORK_LEVEL, PartitionName, SetBalancing};
 use crate::failover::ReplicaRoles;
 use crate::log_index::LogIndex;
 use crate::state::{Brokers, MOVES_MAX, Move, MoveOrigin, MoveReason, MoveStage, Partition};
@@ -167,7 +167,11 @@ impl ClusterState {
         let mut events = Vec::new();
         for one in moves.iter().filter(|one| one.stage == MoveStage::Running) {
             let Ok(partition) = self.partition(&one.partition) else { continue };
-            let replicas = way_back(one, partition, &self.brokers);
+            let mut replicas = way_back(one, partition, &self.brokers);
+            // Earlier releases do not do this, and all servers must agree.
+            if self.feature_level >= NETWORK_LEVEL {
+                keep_whole_leavers(&mut replicas, one.to.len(), partition);
+            }
             events.extend(self.place_on(index, &one.partition, &replicas));
         }
         events
@@ -219,6 +223,17 @@ fn way_back(one: &Move, partition: &Partition, brokers: &Brokers) -> Vec<BrokerI
         replicas.truncate(one.to.len());
     }
     if replicas.is_empty() { one.to.to_vec() } else { replicas }
+}
+
+/// A replica can have been leaving before a move began. If it has every record, it stays in the place of one that the
+/// cancelled move would have added. Otherwise the partition would drop a whole copy, and then make a new one.
+fn keep_whole_leavers(replicas: &mut Vec<BrokerId>, wanted_count: usize, partition: &Partition) {
+    for id in partition.leaving.iter() {
+        let is_whole = partition.isr.contains(id) || partition.eligible.contains(id);
+        if is_whole && replicas.len() < wanted_count && !replicas.contains(id) {
+            replicas.push(id.clone());
+        }
+    }
 }
 
 /// One of the counts that `moves_per_server` limits.

@@ -87,6 +87,18 @@ fn cancelling_keeps_a_whole_new_replica_in_the_place_of_a_broken_old_one() {
 }
 
 #[test]
+fn a_whole_replica_that_was_leaving_before_a_move_stays_if_the_move_loses_its_new_server() {
+    let mut cluster = grown(1);
+    cluster.state.feature_level = NETWORK_LEVEL;
+    assign(&mut cluster, "1 2 4");
+    for one in cluster.state.placement.moves.take(|_| true) {
+        cluster.state.placement.moves.insert(Move { from: ["1", "2"].map(broker).into(), ..one });
+    }
+    remove(&mut cluster, "4");
+    cluster.check("s", "1: 1 2 3 / 1 2 3");
+}
+
+#[test]
 fn ending_a_drain_cancels_its_moves() {
     let mut cluster = grown(20);
     drain(&mut cluster, "3", MoveOrigin::Operator);

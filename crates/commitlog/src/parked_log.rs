@@ -1,4 +1,4 @@
-//! Finds the ends of a cleanly closed log without opening it. Changes no file.
+//! Finds the ends of a cleanly closed log without opening it.
 
 use liftbridge_types::{Damage, Offset};
 
@@ -36,8 +36,8 @@ impl LogEnds {
         Self::of_files(storage, &list(storage)?)
     }
 
-    /// Like [`Self::of_parked`], for the owner of a log that stays closed. If it finds the ends, it also tries to
-    /// remove the files that retention had released before a crash. Otherwise the opening does that.
+    /// Like [`Self::of_parked`], for the owner of a log that stays closed. It also removes the files that retention had
+    /// released before a crash. If that fails, it returns `None`, so that the log is opened and reports the error.
     ///
     /// # Errors
     /// As [`Self::of_parked`].
@@ -45,9 +45,7 @@ impl LogEnds {
         let files = list(storage)?;
         let Some(ends) = Self::of_files(storage, &files)? else { return Ok(None) };
         let released = files.into_iter().map(|file| file.name).filter(|it| it.ends_with(file_names::RELEASED_SUFFIX));
-        // The ends are right without this, and the next opening reports the error.
-        drop(remove_found(storage, &Vec::from_iter(released)));
-        Ok(Some(ends))
+        Ok(remove_found(storage, &Vec::from_iter(released)).is_ok().then_some(ends))
     }
 
     fn of_files(storage: &dyn Storage, files: &[FileEntry]) -> Result<Option<Self>, LogError> {

@@ -13,7 +13,7 @@
 //! | `C3` | a checkpoint beyond the end of the files | durable data lost: reported as damaged, offsets not reused |
 //! | `C4` | a note of synced records or an index beyond the end of the files | as `C3` |
 //! | `S1` | a sealed segment with a matching index file | accepted without reading the log file |
-//! | `S2` | a sealed segment with a missing, short or garbled index file | scanned, the index is rebuilt |
+//! | `S2` | a sealed segment with a missing, garbled or foreign index file | scanned, the index is rebuilt |
 //! | `S3` | offsets missing between two segments | reported as damaged |
 //! | `S4` | log files missing at the log start | an empty segment takes their place, reported as damaged |
 //! | `S5` | a sealed segment that overlaps the next one | read up to the next one: a cut or merge was unfinished |
@@ -33,7 +33,6 @@ mod inventory;
 #[cfg(test)]
 mod tests;
 
-use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -202,16 +201,11 @@ impl Recovery<'_> {
 
     /// Opens a sealed segment. It was completely durable before the segment at `next` was created.
     fn open_sealed(&mut self, file: LogFile, next: Offset, epochs_found: bool) -> Result<Arc<Segment>, OpenError> {
-        // If the segment reaches the next one, further bytes in its file do not belong to it.
-        let fits = |s: &Summary| match s.log_bytes.cmp(&file.bytes) {
-            Ordering::Less => s.end == next,
-            Ordering::Equal => s.end <= next,
-            Ordering::Greater => false,
-        };
+        // A longer file may be an older copy from before a compaction, which has its batches in other places.
+        let fits = |summary: &Summary| summary.log_bytes == file.bytes && summary.end <= next;
         let summary = self.believable_summary(file)?.filter(fits);
         let segment = match summary {
-            // A longer file may also be an older copy from before a compaction, with its batches in other places.
-            Some(summary) if epochs_found && summary.log_bytes == file.bytes => Segment::from_summary(&summary), // S1
+            Some(summary) if epochs_found => Segment::from_summary(&summary), // S1
             _ => {
                 let plan = WalkPlan {
                     file_name: &file_names::log(file.base),

@@ -271,7 +271,7 @@ fn s3_a_segment_that_vanished_is_reported_as_damaged() {
 }
 
 #[test]
-fn s1_the_index_of_a_compacted_file_is_not_used_for_an_older_copy_of_that_file() {
+fn s2_the_index_of_a_compacted_file_is_not_used_for_an_older_copy_of_that_file() {
     let options = LogOptions { compaction: Some(CompactionOptions::default()), ..options() };
     let storage = MemoryVolume::default().directory("log");
     let (mut log, _) = CommitLog::open(storage.clone(), options).unwrap();
@@ -292,6 +292,7 @@ fn s1_the_index_of_a_compacted_file_is_not_used_for_an_older_copy_of_that_file()
     let (log, report) = open(&storage);
     let (good, bad) = survey(&log);
     assert_eq!((report.damaged, bad), (vec![], vec![]));
+    assert_eq!(report.rebuilt, [file_names::index(Offset::ZERO)]);
     assert!((0..40).filter(|offset| offset % 4 != 1).all(|offset| good.contains(&offset)));
 }
 

@@ -13,6 +13,7 @@ use crate::cluster::checkers::Verdict;
 use crate::cluster::fault::ClusterFault;
 use crate::cluster::network::Weather;
 use crate::cluster::process::Process;
+use crate::cluster::replica::Replica;
 use crate::cluster::server::Server;
 use crate::cluster::words::{PartitionKey, broker, server};
 
@@ -44,6 +45,14 @@ enum Direction {
 struct Flapping {
     down_seconds: u64,
     up_seconds: u64,
+}
+
+/// What has become of the leaderships since the last look.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Leaders {
+    Unchanged,
+    /// A preferred leader has got its leadership back.
+    Returned,
 }
 
 impl Outage {
@@ -86,20 +95,22 @@ impl World {
         let mut settled_at = began + settling_time;
         let mut has_vote_moved = false;
         let mut leaders = BTreeMap::new();
-        while self.now < settled_at + REST {
+        let mut watched_until = settled_at + REST;
+        while self.now < watched_until {
             self.set_links(&outage, outage.is_down(self.now - began));
             self.publish_to_leaders(&spared)?;
-            self.hold_for(PUBLISH_INTERVAL, |world, _| world.check_progress(&spared, began))?;
+            self.hold_for(PUBLISH_INTERVAL, |world, _| world.check_progress(&spared, &outage, began))?;
             let present = self.agreed()?;
             // Healing gives the vote of a fenced server to another one. That may be a better controller, which reaches
             // the fenced server. So the leaderships may move once more.
             if !has_vote_moved && voters(&present).any(|id| !voters(&state).any(|former| former == id)) {
                 has_vote_moved = true;
                 settled_at = self.now + settling_time;
+                watched_until = settled_at + REST;
                 leaders.clear();
             }
-            if self.now >= settled_at {
-                check_rest(&state, &present, &mut leaders)?;
+            if self.now >= settled_at && check_rest(&state, &present, &mut leaders)? == Leaders::Returned {
+                watched_until = self.now + REST;
             }
         }
         self.count(if outage.flapping.is_some() { "links that came and went" } else { "links that stayed broken" });
@@ -154,12 +165,24 @@ impl World {
         Ok(())
     }
 
-    fn check_progress(&self, keys: &[PartitionKey], began: Duration) -> Verdict {
+    fn check_progress(&self, keys: &[PartitionKey], outage: &Outage, began: Duration) -> Verdict {
         let standstill = |key: &PartitionKey| self.now - self.acked_at.get(key).map_or(began, |at| began.max(*at));
-        match keys.iter().find(|key| standstill(key) > STANDSTILL_MAX) {
+        match keys.iter().find(|key| standstill(key) > STANDSTILL_MAX && !self.awaits_longer_log(**key, outage)) {
             Some(key) => Err(format!("{key} takes nothing beside broken links: {}", self.shown(*key))),
             None => Ok(()),
         }
+    }
+
+    /// A restarted leader with too few replicas in sync must not go on while another replica says that it has more
+    /// records. Over a one-way link, it hears that, but cannot get them. `docs/internals/failures.md` has this limit.
+    fn awaits_longer_log(&self, key: PartitionKey, outage: &Outage) -> bool {
+        let Some(state) = self.furthest_state() else { return false };
+        let Some((_, stream, agreed)) = partitions(&state).find(|(it, ..)| *it == key) else { return false };
+        let end_on = |number: u64| self.replica(number, key).map(Replica::log_end);
+        let mut others = agreed.replicas.iter().map(server).filter(|number| *number != outage.server);
+        outage.direction != Direction::Both
+            && agreed.isr.len() < agreed.minimum_in_sync(stream.overrides.min_isr)
+            && others.all(|number| end_on(number) < end_on(outage.server))
     }
 }
 
@@ -175,15 +198,25 @@ fn partitions(state: &ClusterState) -> impl Iterator<Item = (PartitionKey, &Stre
 }
 
 /// Checks that each partition has the leader that `leaders` has from an earlier look, or none. A partition whose
-/// replicas have changed since `before` is left out, because healing and balancing move leaderships too.
-fn check_rest(before: &ClusterState, now: &ClusterState, leaders: &mut BTreeMap<PartitionKey, u64>) -> Verdict {
+/// replicas have changed since `before` is left out, because healing and balancing move leaderships too. The preferred
+/// leader may get its leadership back, because it has to be steady for a while first. Then it must keep it.
+fn check_rest(
+    before: &ClusterState,
+    now: &ClusterState,
+    leaders: &mut BTreeMap<PartitionKey, u64>,
+) -> Result<Leaders, String> {
+    let mut found = Leaders::Unchanged;
     let replicas_before = BTreeMap::from_iter(partitions(before).map(|(key, _, agreed)| (key, &agreed.replicas)));
     for (key, _, agreed) in partitions(now).filter(|(key, _, it)| replicas_before.get(key) == Some(&&it.replicas)) {
         let Some(leader) = &agreed.leader else { continue };
-        let earlier = broker(*leaders.entry(key).or_insert(server(leader)));
-        if earlier != *leader {
+        let earlier = broker(leaders.insert(key, server(leader)).unwrap_or(server(leader)));
+        if earlier == *leader {
+            continue;
+        }
+        if agreed.replicas.first() != Some(leader) {
             return Err(format!("the leadership of {key} still moves, from server {earlier}: {agreed:?}"));
         }
+        found = Leaders::Returned;
     }
-    Ok(())
+    Ok(found)
 }

@@ -32,8 +32,8 @@ pub use login::{
 pub use owner::{Owner, Share};
 pub use quotas::{Bucket, Holder, InvalidHolder, Limit, Network, Quota, Ticket};
 pub use rules::{
-    Action, ActionSet, Explanation, InvalidRule, Kind, Named, Policy, Resource, Rights, Rule, Scope, Target,
-    check_name, push_subject_token,
+    Action, ActionSet, Explanation, InvalidRule, Kind, Named, Placeholder, Policy, Resource, Rights, Rule, Scope,
+    Target, check_name, push_subject_token,
 };
 pub use shell::shell_word;
 pub use state::{

@@ -15,5 +15,5 @@ pub use action::{Action, ActionSet};
 pub use invalid::{InvalidRule, check_name};
 pub use policy::{Explanation, Policy, Rights};
 pub use resource::{Kind, Resource};
-pub use rule::{Named, Rule, Scope, Target};
+pub use rule::{Named, Placeholder, Rule, Scope, Target};
 pub use subjects::push_subject_token;

@@ -4,11 +4,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use liftbridge_auth::Rule;
 use liftbridge_auth::{AccessChange, AccessRejection, Authorized, RejectionKind};
+use liftbridge_auth::{Placeholder, Rule};
 use liftbridge_boxed::boxed;
-use liftbridge_metadata_raft::MQTT_LEVEL;
 use liftbridge_metadata_raft::{ACCESS_LEVEL, Command, Rejection};
+use liftbridge_metadata_raft::{MQTT_LEVEL, MQTT_PARTS_LEVEL};
 use liftbridge_partition::{MetadataUnavailable, classes};
 use liftbridge_types::BrokerId;
 use thiserror::Error;
@@ -37,9 +37,9 @@ pub enum ChangeAccessError {
     /// Some servers would not understand an action or a token that a rule has.
     #[error(transparent)]
     NewAction(LevelNotReached),
-    /// A rule has `{user}` within a token.
-    #[error("`{{user}}` must be a whole token of the subject, as in `sensors.{{user}}.>`")]
-    PartialUserToken,
+    /// A rule has `{user}` or `{client}` within a token.
+    #[error("`{0}` must be a whole token of the subject, as in `sensors.{0}.>`")]
+    PartialPlaceholder(&'static str),
     /// The cluster cannot decide at the moment.
     #[error(transparent)]
     Metadata(MetadataUnavailable),
@@ -50,7 +50,7 @@ classes!(ChangeAccessError, metadata Metadata {
     Self::Rejected(AccessRejection { kind: RejectionKind::Exists, .. }) => Exists.because("exists"),
     Self::Rejected(AccessRejection { kind: RejectionKind::Outdated, .. }) => Fenced.because("outdated"),
     Self::Rejected(AccessRejection { kind: RejectionKind::TooMany, .. }) => WrongState.because("too-many"),
-    Self::PartialUserToken => Invalid.because("bad-subject"),
+    Self::PartialPlaceholder(_) => Invalid.because("bad-subject"),
     Self::OldServers(_) | Self::NewAction(_) => WrongState.because("feature-level"),
 });
 
@@ -109,7 +109,7 @@ impl AccessCalls<'_> {
             }
         })?;
         if let AccessChange::AddRules { rules, .. } = change.request() {
-            rules.iter().try_for_each(|rule| self.check_user_token(rule))?;
+            rules.iter().try_for_each(|rule| self.check_placeholders(rule))?;
         }
         let command = Command::ChangeAccess(Box::new(change.into_request()));
         self.broker.check_level(command.feature_level()).map_err(ChangeAccessError::NewAction)?;
@@ -121,16 +121,19 @@ impl AccessCalls<'_> {
     }
 
     /// Only new rules are checked, because stored ones must stay valid.
-    fn check_user_token(self, rule: &Rule) -> Result<(), ChangeAccessError> {
+    fn check_placeholders(self, rule: &Rule) -> Result<(), ChangeAccessError> {
         // The text of a prefix ends with `*`. So `{user}*` is refused, which would give `dev1` the subjects of `dev10`.
         let scope = rule.scope.to_string();
-        let mut tokens = scope.strip_prefix("subject:").unwrap_or_default().split('.');
-        if tokens.any(|token| token != "{user}" && token.contains("{user}")) {
-            return Err(ChangeAccessError::PartialUserToken);
-        }
-        // An older server would take the token literally, and so would not deny what such a rule denies.
-        if rule.has_user_token() {
-            self.broker.check_level(MQTT_LEVEL).map_err(ChangeAccessError::NewAction)?;
+        for (placeholder, level) in [(Placeholder::User, MQTT_LEVEL), (Placeholder::Client, MQTT_PARTS_LEVEL)] {
+            let text = placeholder.token();
+            let mut tokens = scope.strip_prefix("subject:").unwrap_or_default().split('.');
+            if tokens.any(|token| token != text && token.contains(text)) {
+                return Err(ChangeAccessError::PartialPlaceholder(text));
+            }
+            // An older server would take the token literally, and so would not deny what such a rule denies.
+            if rule.has_placeholder(placeholder) {
+                self.broker.check_level(level).map_err(ChangeAccessError::NewAction)?;
+            }
         }
         Ok(())
     }

@@ -62,7 +62,8 @@ impl RequestCounters {
 
 impl Caller {
     pub(crate) fn new(gate: Gate, protocol: Protocol, actor: Actor, login: Login, client_id: Option<Arc<str>>) -> Self {
-        let permissions = ArcSwap::from_pointee(permissions_of(&gate.0, &actor, &login, client_id.as_deref()));
+        let permissions =
+            ArcSwap::from_pointee(permissions_of(&gate.0, protocol, &actor, &login, client_id.as_deref()));
         let mut owner = Owner::of(&actor.identity, actor.from.map_or(Ipv4Addr::LOCALHOST.into(), |from| from.ip()));
         if rules_apply_to(protocol, &permissions.load().view) {
             owner = owner.with_identity(actor.identity.clone());
@@ -222,8 +223,8 @@ impl Caller {
         if permissions.view.generation >= self.gate().generation() {
             return permissions;
         }
-        let Client { actor, login, client_id, .. } = &*self.0;
-        let permissions = Arc::new(permissions_of(self.gate(), actor, login, client_id.as_deref()));
+        let Client { protocol, actor, login, client_id, .. } = &*self.0;
+        let permissions = Arc::new(permissions_of(self.gate(), *protocol, actor, login, client_id.as_deref()));
         // Another thread may store an older one after this. The next request then sees that it is older.
         self.0.permissions.store(Arc::clone(&permissions));
         permissions
@@ -321,7 +322,13 @@ impl Caller {
     }
 }
 
-fn permissions_of(gate: &Shared, actor: &Actor, login: &Login, client_id: Option<&str>) -> Permissions {
+fn permissions_of(
+    gate: &Shared,
+    protocol: Protocol,
+    actor: &Actor,
+    login: &Login,
+    client_id: Option<&str>,
+) -> Permissions {
     let view = gate.view();
     let ended = gate.end_of(&view.state, login);
     let groups = login.groups().unwrap_or_else(|| Arc::clone(&actor.identity.groups));
@@ -332,7 +339,9 @@ fn permissions_of(gate: &Shared, actor: &Actor, login: &Login, client_id: Option
         actor.from.map(|from| from.ip()),
         gate.uptime(),
     );
-    Permissions { ended, allowances, ..Permissions::new(gate, view, Identity { groups, ..actor.identity.clone() }) }
+    let identity = Identity { groups, ..actor.identity.clone() };
+    let mqtt_client_id = client_id.filter(|_| protocol == Protocol::Mqtt);
+    Permissions { ended, allowances, ..Permissions::of_client(gate, view, identity, mqtt_client_id) }
 }
 
 /// Casbin files say nothing about the NATS endpoint, which has its own permissions.

@@ -50,7 +50,13 @@ pub(crate) struct Permissions {
 impl Permissions {
     /// The permissions of a client that is logged in and has no quotas.
     pub(crate) fn new(gate: &Shared, view: Arc<View>, identity: Identity) -> Self {
-        let (rights, is_superuser) = (view.policy.rights_of(&identity), gate.is_superuser(&identity));
+        Self::of_client(gate, view, identity, None)
+    }
+
+    /// The same with the rules for an MQTT client id.
+    pub(crate) fn of_client(gate: &Shared, view: Arc<View>, identity: Identity, mqtt_client_id: Option<&str>) -> Self {
+        let rights = view.policy.rights_of_client(&identity, mqtt_client_id);
+        let is_superuser = gate.is_superuser(&identity);
         Self { view, identity, rights, is_superuser, ended: None, allowances: Allowances::default() }
     }
 

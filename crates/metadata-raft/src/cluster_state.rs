@@ -30,10 +30,14 @@ use crate::state::{
 /// Level 14 adds schemas. Level 15 adds links to other clusters.
 /// Level 16 records lost messages and unclean elections, marks internal streams, and gives queues their owners.
 /// The constant of each later level says what it adds.
-pub const FEATURE_LEVEL: u32 = crate::command::NETWORK_LEVEL;
+pub const FEATURE_LEVEL: u32 = MQTT_PARTS_LEVEL;
 
 /// The feature level from which servers keep MQTT's sessions, and rules can have `{user}` in a subject.
 pub const MQTT_LEVEL: u32 = 22;
+
+/// The feature level from which MQTT's sessions are stored in parts, its retained messages know their offsets, and
+/// rules can have `{client}` in a subject.
+pub const MQTT_PARTS_LEVEL: u32 = 25;
 
 /// The feature level that a cluster of several servers needs. Every release supports it.
 pub const CLUSTER_LEVEL: u32 = 2;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::action::Action;
 use super::resource::{Kind, Resource};
-use super::rule::{Named, Rule, Scope, Target};
+use super::rule::{Named, Placeholder, Rule, Scope, Target};
 use super::subjects;
 use crate::identity::{Identity, Source};
 use crate::state::{AccessState, Member};
@@ -63,8 +63,8 @@ impl Names {
 #[derive(Debug, Default)]
 struct Compiled {
     rules: Vec<Rule>,
-    /// The rules with `{user}`. They are compiled for each client.
-    with_user_token: Vec<Rule>,
+    /// The rules with `{user}` or `{client}`. They are compiled for each client.
+    with_placeholders: Vec<Rule>,
     streams: Names,
     groups: Names,
     /// Subjects without wildcards, and prefixes.
@@ -129,8 +129,8 @@ impl Policy {
         let mut targets: HashMap<Target, Compiled> = HashMap::new();
         for rule in state.rules.iter() {
             let compiled = targets.entry(rule.target.clone()).or_default();
-            match rule.has_user_token() {
-                true => compiled.with_user_token.push(rule.clone()),
+            match Placeholder::ALL.into_iter().any(|placeholder| rule.has_placeholder(placeholder)) {
+                true => compiled.with_placeholders.push(rule.clone()),
                 false => compiled.insert(rule),
             }
         }
@@ -160,8 +160,13 @@ impl Policy {
         }
     }
 
-    /// What a client may do.
+    /// What a client may do that has no MQTT client id.
     pub fn rights_of(&self, identity: &Identity) -> Rights {
+        self.rights_of_client(identity, None)
+    }
+
+    /// What a client may do.
+    pub fn rights_of_client(&self, identity: &Identity, mqtt_client_id: Option<&str>) -> Rights {
         let own = match identity.is_anonymous() {
             true => vec![Target::Anonymous],
             false => vec![Target::User(Arc::clone(&identity.name)), Target::Everybody],
@@ -169,8 +174,12 @@ impl Policy {
         let targets = own.into_iter().chain(self.roles_of(identity).into_iter().map(Target::Role));
         let mut rights = Rights(targets.filter_map(|target| self.targets.get(&target).cloned()).collect());
         let mut personal = Compiled::default();
-        if !identity.is_anonymous() {
-            rights.rules_with_user_token().for_each(|rule| personal.insert(&rule.for_user(&identity.name)));
+        let value_of = |placeholder| match placeholder {
+            Placeholder::User => (!identity.is_anonymous()).then_some(&*identity.name),
+            Placeholder::Client => mqtt_client_id,
+        };
+        for rule in rights.rules_with_placeholders().filter_map(|rule| rule.filled_in(value_of)) {
+            personal.insert(&rule);
         }
         if !personal.rules.is_empty() {
             rights.0.push(Arc::new(personal));
@@ -218,7 +227,7 @@ impl Rights {
     /// Whether the client's rules already say all that this one does. A rule for more than a name needs its equal.
     pub(crate) fn covers(&self, rule: &Rule) -> bool {
         let (Scope::Stream(Named::Name(name)) | Scope::Group(Named::Name(name))) = &rule.scope else {
-            return self.rules().chain(self.rules_with_user_token()).any(|own| own == rule);
+            return self.rules().chain(self.rules_with_placeholders()).any(|own| own == rule);
         };
         let kind = rule.scope.kind();
         let mask = self.mask(Resource { kind, name });
@@ -248,8 +257,8 @@ impl Rights {
             .unwrap_or_else(|| Explanation::NoRule { nearest: find(false, u64::MAX).or_else(for_action) })
     }
 
-    fn rules_with_user_token(&self) -> impl Iterator<Item = &Rule> {
-        self.0.iter().flat_map(|compiled| &compiled.with_user_token)
+    fn rules_with_placeholders(&self) -> impl Iterator<Item = &Rule> {
+        self.0.iter().flat_map(|compiled| &compiled.with_placeholders)
     }
 
     fn mask(&self, resource: Resource<'_>) -> Mask {

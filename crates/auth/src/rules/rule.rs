@@ -11,8 +11,27 @@ use super::invalid::{InvalidRule, check_name};
 use super::resource::{Kind, Resource};
 use super::subjects;
 
-/// In a subject, this token stands for the name of the client.
-const USER_TOKEN: &str = "{user}";
+/// A token of a subject that stands for something else for each client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Placeholder {
+    /// `{user}` is the name with which the client has logged in.
+    User,
+    /// `{client}` is the id that an MQTT client has chosen.
+    Client,
+}
+
+impl Placeholder {
+    /// All of them.
+    pub const ALL: [Self; 2] = [Self::User, Self::Client];
+
+    /// How a rule writes it.
+    pub fn token(self) -> &'static str {
+        match self {
+            Self::User => "{user}",
+            Self::Client => "{client}",
+        }
+    }
+}
 
 /// The clients that a rule is for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -183,22 +202,28 @@ impl Rule {
         }
     }
 
-    /// Whether its subject has the token `{user}`, as in `sensors.{user}.>`.
-    pub fn has_user_token(&self) -> bool {
+    /// Whether its subject has this token, as in `sensors.{user}.>`.
+    pub fn has_placeholder(&self, placeholder: Placeholder) -> bool {
         let Scope::Subject(Named::Name(subject) | Named::Prefix(subject)) = &self.scope else { return false };
-        subject.split('.').any(|token| token == USER_TOKEN)
+        subject.split('.').any(|token| token == placeholder.token())
     }
 
-    /// The rule with this name in place of `{user}`.
-    pub(super) fn for_user(&self, name: &str) -> Self {
+    /// The rule for one client. `None` if the client has no value for a token such as `{user}`.
+    pub(super) fn filled_in<'a>(&self, value_of: impl Fn(Placeholder) -> Option<&'a str>) -> Option<Self> {
         let mut rule = self.clone();
         if let Scope::Subject(Named::Name(subject) | Named::Prefix(subject)) = &mut rule.scope {
-            let mut user = String::new();
-            subjects::push_subject_token(&mut user, name);
-            let tokens = subject.split('.').map(|token| if token == USER_TOKEN { &user } else { token });
-            *subject = Vec::from_iter(tokens).join(".").into();
+            let mut filled = String::new();
+            for token in subject.split('.') {
+                match Placeholder::ALL.into_iter().find(|placeholder| placeholder.token() == token) {
+                    Some(placeholder) => subjects::push_subject_token(&mut filled, value_of(placeholder)?),
+                    None => filled.push_str(token),
+                }
+                filled.push('.');
+            }
+            filled.pop();
+            *subject = filled.into();
         }
-        rule
+        Some(rule)
     }
 
     /// Whether the rule has a say about the resource. A subject with wildcards is allowed only as a whole, and denied

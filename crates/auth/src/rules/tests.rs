@@ -150,3 +150,17 @@ fn the_user_token_gives_each_client_only_its_own_subjects() {
         assert!(!may(&Identity::anonymous(), subject), "{subject}");
     }
 }
+
+#[test]
+fn the_client_placeholder_holds_only_for_an_mqtt_client_with_that_id() {
+    let policy = policy(["allow ada PublishToSubject subject:d.{user}.{client}.>".parse().unwrap()]);
+    let may = |client_id, subject| {
+        let rights = policy.rights_of_client(&Identity::new(Source::Agreed, "ada"), client_id);
+        rights.allows(Action::PublishToSubject, Resource::subject(subject))
+    };
+    assert!(may(Some("oslo"), "d.ada.oslo.temp"));
+    for other in [None, Some("bergen"), Some("*"), Some(">"), Some("oslo.temp"), Some("{user}")] {
+        assert!(!may(other, "d.ada.oslo.temp.max") && !may(other, "d.ada.ada.temp"), "{other:?}");
+    }
+    assert!(!may(None, "d.ada.{client}.temp"));
+}

@@ -1,4 +1,4 @@
-//! Accepts connections: limits their number and does the TLS handshake. The accept loop never waits for a client.
+//! The sockets for Kafka's clients, and their addresses in the metadata.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use liftbridge_boxed::boxed;
 use liftbridge_broker::{AdvertiseError, Broker};
-use liftbridge_gate::{ConnectionInfo, Gate, Protocol, Transport};
-use liftbridge_listener_core::{CurrentTls, accept_tls, client_certificate};
-use liftbridge_pool::{ConnectionLimiter, ConnectionPermit};
+use liftbridge_gate::{ConnectionInfo, Gate, GateSession, Protocol, Transport};
+use liftbridge_listener_core::{Acceptor, ClientSocket, CurrentTls, NotAccepted, Service};
 use liftbridge_types::HostPort;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -109,7 +108,7 @@ impl KafkaListener {
         });
         let limiter = context.gate.connection_limiter(Protocol::Kafka, self.config.connections_max);
         let acceptor = Arc::new(Acceptor {
-            context,
+            gate: context.gate.clone(),
             tls: self.tls.clone(),
             limiter,
             tasks: self.tasks.clone(),
@@ -118,10 +117,12 @@ impl KafkaListener {
         let (sockets, stopping) = (std::mem::take(&mut self.sockets), self.stopping.clone());
         let serving = Arc::clone(&self.serving);
         let started = self.tasks.spawn(stopping.run_until_cancelled_owned(async move {
-            advertise(&acceptor.context).await;
-            serving.get_or_init(|| Arc::clone(&acceptor.context));
+            advertise(&context).await;
+            serving.get_or_init(|| Arc::clone(&context));
             for (listener, socket) in sockets.into_iter().enumerate() {
-                acceptor.tasks.spawn(Arc::clone(&acceptor).accept(listener, socket));
+                let service = TcpService { context: Arc::clone(&context), listener };
+                let accepting = Arc::clone(&acceptor).accept_each(socket, service);
+                acceptor.tasks.spawn(context.stopping.clone().run_until_cancelled_owned(accepting));
             }
         }));
         let _ = timeout(START_TIMEOUT, started).await;
@@ -150,62 +151,54 @@ async fn advertise(context: &Context) {
     }
 }
 
-struct Acceptor {
+/// Serves the socket of the listener with this index.
+struct TcpService {
     context: Arc<Context>,
-    tls: Option<CurrentTls>,
-    limiter: ConnectionLimiter,
-    tasks: TaskTracker,
-    cut: CancellationToken,
+    listener: usize,
 }
 
-impl Acceptor {
-    async fn accept(self: Arc<Self>, listener: usize, socket: TcpListener) {
-        let admit = |stream, peer| self.admit(stream, listener, peer);
-        self.context.stopping.run_until_cancelled(self.limiter.accept_each("kafka", &socket, admit)).await;
+impl Service for TcpService {
+    const NAME: &str = "kafka";
+    const PROTOCOL: Protocol = Protocol::Kafka;
+
+    /// Its login can show that it is another user.
+    fn keeps_surplus_client(&self) -> bool {
+        self.context.gate.heeds_credentials()
     }
 
-    fn admit(self: &Arc<Self>, stream: TcpStream, listener: usize, peer: SocketAddr) {
-        // A client without a place may stay for its login, which can show that it is another user.
-        let may_stay = |place: &ConnectionPermit| !place.is_refused() || self.context.gate.heeds_credentials();
-        let Some(place) = self.limiter.arrive(peer.ip()).filter(may_stay) else {
-            return Closing::new("limit", "`limits.connections` is reached").report(&self.context, peer, "");
+    fn on_not_accepted(&self, peer: SocketAddr, reason: NotAccepted) {
+        let closing = match reason {
+            NotAccepted::TooMany => Closing::new("limit", "`limits.connections` is reached"),
+            NotAccepted::Handshake(error) => Closing::new(
+                "tls",
+                format!("the TLS handshake failed: {error}; the client needs `security.protocol` SSL or SASL_SSL"),
+            ),
         };
-        let acceptor = Arc::clone(self);
-        self.tasks.spawn(place.turns().clone().take(async move {
-            acceptor.context.metrics.connections.increment(1.0);
-            tokio::select! {
-                biased;
-                () = acceptor.receive(stream, place.clone(), listener, peer) => {}
-                () = place.until_over() => {}
-                () = acceptor.cut.cancelled() => {}
-            }
-            acceptor.context.metrics.connections.decrement(1.0);
-        }));
+        closing.report(&self.context, peer, "");
     }
 
-    async fn receive(&self, mut stream: TcpStream, place: ConnectionPermit, listener: usize, peer: SocketAddr) {
-        let _ = stream.set_nodelay(true);
-        let session = |transport: Transport<'_>| {
-            let gate_session =
-                self.context.gate.visit_at(Some(place), ConnectionInfo { protocol: Protocol::Kafka, transport });
-            Session::new(Arc::clone(&self.context), gate_session, listener, peer)
-        };
-        let Some(tls) = &self.tls else { return serve(stream.split(), session(Transport::Plain(peer))).await };
-        // Boxed, so that connections without TLS do not pay for its state.
-        Box::pin(async {
-            match accept_tls(tls, stream).await {
-                Ok(stream) => {
-                    let session = session(Transport::Tls(peer, client_certificate(&stream)));
-                    serve(tokio::io::split(stream), session).await;
-                }
-                Err(error) => {
-                    let text = format!(
-                        "the TLS handshake failed: {error}; the client needs `security.protocol` SSL or SASL_SSL"
-                    );
-                    Closing::new("tls", text).report(&self.context, peer, "");
-                }
-            }
-        })
-        .await;
+    async fn serve(&self, socket: ClientSocket, peer: SocketAddr, gate_session: GateSession) {
+        let _counted = CountedConnection::new(&self.context.metrics);
+        let session = Session::new(Arc::clone(&self.context), gate_session, self.listener, peer);
+        match socket {
+            ClientSocket::Plain(mut stream) => serve(stream.split(), session).await,
+            // Boxed, so that connections without TLS do not pay for its state.
+            ClientSocket::Tls(stream) => Box::pin(serve(tokio::io::split(stream), session)).await,
+        }
+    }
+}
+
+struct CountedConnection<'a>(&'a Metrics);
+
+impl<'a> CountedConnection<'a> {
+    fn new(metrics: &'a Metrics) -> Self {
+        metrics.connections.increment(1.0);
+        Self(metrics)
+    }
+}
+
+impl Drop for CountedConnection<'_> {
+    fn drop(&mut self) {
+        self.0.connections.decrement(1.0);
     }
 }

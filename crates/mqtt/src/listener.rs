@@ -1,4 +1,4 @@
-//! Accepts connections: limits their number and does the TLS handshake. The accept loop never waits for a client.
+//! The socket for MQTT's clients, and the way in for those on a WebSocket.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,14 +8,14 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use liftbridge_boxed::boxed;
 use liftbridge_broker::Broker;
-use liftbridge_gate::{ConnectionInfo, Gate, GateSession, Protocol, Transport};
-use liftbridge_listener_core::{CurrentTls, accept_tls, client_certificate};
+use liftbridge_gate::{Gate, GateSession, Protocol};
+use liftbridge_listener_core::{Acceptor, ClientSocket, CurrentTls, NotAccepted, Service};
 use liftbridge_mqtt_state::TopicStreams;
-use liftbridge_pool::{ConnectionLimiter, ConnectionPermit, Pool, Purpose};
+use liftbridge_pool::{Pool, Purpose};
 use liftbridge_types::HostPort;
 use thiserror::Error;
 use tokio::io::DuplexStream;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -119,10 +119,10 @@ impl MqttListener {
         self.service.context.get_or_init(|| Arc::clone(&context));
         let Some(socket) = self.socket.take() else { return };
         let limiter = gate.connection_limiter(Protocol::Mqtt, connections_max);
-        let acceptor = Arc::new(Acceptor { context, gate, limiter, tls: self.tls.clone(), service: self.service() });
-        self.service.tasks.spawn(self.stopping.clone().run_until_cancelled_owned(async move {
-            acceptor.limiter.accept_each("mqtt", &socket, |stream, peer| acceptor.admit(stream, peer)).await;
-        }));
+        let MqttService { tasks, cut, .. } = self.service();
+        let acceptor = Arc::new(Acceptor { gate, limiter, tls: self.tls.clone(), tasks, cut });
+        let accepting = acceptor.accept_each(socket, TcpService(context));
+        self.service.tasks.spawn(self.stopping.clone().run_until_cancelled_owned(accepting));
     }
 
     /// Disconnects all clients, and saves their sessions for at most `grace`. The broker must still run.
@@ -134,48 +134,31 @@ impl MqttListener {
     }
 }
 
-struct Acceptor {
-    context: Arc<Context>,
-    gate: Gate,
-    limiter: ConnectionLimiter,
-    tls: Option<CurrentTls>,
-    service: MqttService,
-}
+struct TcpService(Arc<Context>);
 
-impl Acceptor {
-    fn admit(self: &Arc<Self>, stream: TcpStream, peer: SocketAddr) {
-        let Some(place) = self.limiter.arrive(peer.ip()) else {
-            let refusal = Reason::Quota.because("`limits.connections` is reached");
-            return self.context.metrics.on_closed(&peer.to_string(), &refusal);
-        };
-        let acceptor = Arc::clone(self);
-        let cut = self.service.cut.child_token();
-        self.service.tasks.spawn(place.turns().clone().take(async move {
-            tokio::select! {
-                biased;
-                () = acceptor.receive(stream, place.clone(), peer) => {}
-                () = place.until_over() => {}
-                () = cut.cancelled() => {}
-            }
-        }));
+impl Service for TcpService {
+    const NAME: &str = "mqtt";
+    const PROTOCOL: Protocol = Protocol::Mqtt;
+
+    /// Its CONNACK tells it of the limit.
+    fn keeps_surplus_client(&self) -> bool {
+        true
     }
 
-    async fn receive(&self, stream: TcpStream, place: ConnectionPermit, peer: SocketAddr) {
-        let _ = stream.set_nodelay(true);
-        let context = Arc::clone(&self.context);
-        let visit = |transport: Transport<'_>| {
-            self.gate.visit_at(Some(place), ConnectionInfo { protocol: Protocol::Mqtt, transport })
+    fn on_not_accepted(&self, peer: SocketAddr, reason: NotAccepted) {
+        let refusal = match reason {
+            NotAccepted::TooMany => Reason::Quota.because("`limits.connections` is reached"),
+            NotAccepted::Handshake(error) => {
+                Reason::ProtocolError.because(format_args!("the TLS handshake failed: {error}"))
+            }
         };
-        let Some(tls) = &self.tls else { return serve(context, stream, visit(Transport::Plain(peer))).await };
-        match accept_tls(tls, stream).await {
-            Ok(stream) => {
-                let gate_session = visit(Transport::Tls(peer, client_certificate(&stream)));
-                serve(context, stream, gate_session).await;
-            }
-            Err(error) => {
-                let refusal = Reason::ProtocolError.because(format_args!("the TLS handshake failed: {error}"));
-                context.metrics.on_closed(&peer.to_string(), &refusal);
-            }
+        self.0.metrics.on_closed(&peer.to_string(), &refusal);
+    }
+
+    async fn serve(&self, socket: ClientSocket, _: SocketAddr, session: GateSession) {
+        match socket {
+            ClientSocket::Plain(stream) => serve(Arc::clone(&self.0), stream, session).await,
+            ClientSocket::Tls(stream) => serve(Arc::clone(&self.0), stream, session).await,
         }
     }
 }

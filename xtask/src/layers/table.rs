@@ -243,7 +243,11 @@ pub(super) const LAYERS: &[Layer] = &[
         ]),
         never: &["tonic", "prost", "axum", "hyper", "raft"],
     },
-    Layer { name: "liftbridge-listener-core", may_use: MayUse::Only(&[]), never: &["tonic", "prost", "axum", "hyper"] },
+    Layer {
+        name: "liftbridge-listener-core",
+        may_use: MayUse::Only(&["liftbridge-pool", "liftbridge-gate"]),
+        never: &["tonic", "prost", "axum", "hyper"],
+    },
     Layer {
         name: "liftbridge-nats",
         may_use: MayUse::Only(&[

@@ -140,6 +140,7 @@ class Encoder:
         login: tuple[str, str] | None = None,
         properties: Properties = (),
         flags: int = 0,
+        is_bridge: bool = False,
     ) -> bytes:
         payload = string(client_id)
         if will:
@@ -148,7 +149,7 @@ class Encoder:
         if login:
             flags |= 0xC0
             payload += b"".join(map(string, login))
-        header = string("MQTT") + bytes([self.version, flags | clean << 1]) + keep_alive.to_bytes(2)
+        header = string("MQTT") + bytes([self.version | is_bridge << 7, flags | clean << 1]) + keep_alive.to_bytes(2)
         return frame(Kind.CONNECT, header + self.properties(properties) + payload)
 
     def publish(self, message: Message, packet_id: int = 1, *, duplicate: bool = False) -> bytes:

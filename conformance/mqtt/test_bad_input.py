@@ -179,10 +179,10 @@ def test_an_invalid_filter_is_refused(join, version):
 
 
 @both_versions
-def test_a_session_has_at_most_1000_filters(join, version):
+def test_a_session_has_at_most_10000_filters(join, version):
     client = join(version)
     refused = QUOTA_EXCEEDED if version == V5 else 0x80
-    assert client.subscribe({f"t/{number}": 1 for number in range(1001)}) == [1] * 1000 + [refused]
+    assert client.subscribe({f"t/{number}": 1 for number in range(10_001)}) == [1] * 10_000 + [refused]
     assert client.subscribe({"t/0": 2}) == [2]
     client.unsubscribe(["t/0"])
     assert client.subscribe({"t": 1}) == [1]

@@ -36,13 +36,20 @@ class KnownDifferences:
 
     @staticmethod
     def one_copy(messages):
-        """Mosquitto sends a copy for each matching filter. We send one, with the highest QoS and all ids."""
+        """Mosquitto sends a copy for each matching filter. We send one for each id. This merges them."""
         merged = []
         for _, group in groupby(messages, lambda message: (message.topic, message.payload)):
             first, *others = sorted(group, key=lambda message: -message.qos)
             ids = [pair for other in others for pair in other.properties if pair[0] == "subscription_id"]
-            merged.append(replace(first, properties=(*first.properties, *ids)))
+            new_ids = [pair for pair in dict.fromkeys(ids) if pair not in first.properties]
+            merged.append(replace(first, properties=(*first.properties, *new_ids)))
         return merged
+
+    @staticmethod
+    def copies_with_ids(messages):
+        """Each id comes in a packet of its own at both servers, but Mosquitto repeats one that several filters have."""
+        ids = (tuple(pair for pair in message.properties if pair[0] == "subscription_id") for message in messages)
+        return {(message.topic, message.payload, own) for message, own in zip(messages, ids, strict=True) if own}
 
     @staticmethod
     def may_have_id(filters):
@@ -83,6 +90,8 @@ class Device:
     version: int
     # The same for all its filters, because MQTT does not say which of several overlapping ones decides.
     retain_as_published: bool = False
+    # It would not get its own marker, so its messages need an ack instead. Mosquitto could send it its own will.
+    is_bridge: bool = False
     online: bool = False
     will: Message | None = None
 
@@ -92,7 +101,8 @@ class Script:
 
     def __init__(self, seed):
         self.random = random.Random(seed)
-        self.devices = [Device("old", V3), Device("older", V3), Device("new", V5), Device("bridge", V5, True)]
+        self.devices = [Device("old", V3), Device("older", V3), Device("new", V5), Device("relay", V5, True)]
+        self.devices.append(Device("bridge", V3, is_bridge=True))
         self.topics = self.random.sample(TOPICS, 8)
         self.filters = self.topics[:3] + self.random.sample(WILDCARDS, 6)
         # Each topic gets one empty payload at most, so that the topic and the payload identify a message.
@@ -124,12 +134,12 @@ class Script:
         topic, qos = self.random.choice(self.topics), self.random.randrange(3)
         return Message(topic, b"%d" % self.count, qos, self.chance(0.4), properties)
 
-    def publish(self, _device):
+    def publish(self, device):
         message = self.message()
         if message.topic not in self.emptied and self.chance(0.1):
             self.emptied.add(message.topic)
             message = replace(message, payload=b"", retain=self.chance(0.8))
-        return Stage.publish, message
+        return Stage.publish, replace(message, qos=max(message.qos, int(device.is_bridge)))
 
     def options(self, device, name):
         options = self.random.randrange(3)
@@ -153,10 +163,10 @@ class Script:
 
     def connect(self, device):
         clean = self.chance(0.2) or (device.online and not KnownDifferences.may_resume_by_takeover(device))
-        due, device.will = device.will, self.message() if self.chance(0.4) else None
+        due, device.will = device.will, self.message() if self.chance(0.4) and not device.is_bridge else None
         device.online = True
         options = {"clean": clean, "will": device.will, "properties": [("session_expiry", HOUR * self.chance(0.8))]}
-        return Stage.connect, device.version, options, due
+        return Stage.connect, device.version, options | {"is_bridge": device.is_bridge}, due
 
     def leave(self, device):
         code = self.random.choice([None, 0, WITH_WILL] if device.version == V5 else [None, 0])
@@ -212,7 +222,7 @@ class Stage:
         """What each client got since the last call. The actor sends the marker, so that it follows even QoS 0."""
         self.markers += 1
         marker = Message(MARKER_TOPIC, b"marker %d" % self.markers)
-        self.clients.get(actor, self.witness).publish(marker)
+        (self.witness if actor == "bridge" else self.clients.get(actor, self.witness)).publish(marker)
         found = {name: client.receive_until(marker) for name, client in self.clients.items()}
         for client in self.clients.values():
             # After this, the server has read all acks.
@@ -254,10 +264,12 @@ def test_clients_get_what_mosquitto_gives_them(server, mosquitto_port, full, see
             assert method(ours, actor, *arguments) == method(theirs, actor, *arguments)
             delivered = ours.deliveries(actor)
             for name, expected in theirs.deliveries(actor).items():
-                found = [comparable(message) for message in delivered[name]]
+                found = delivered[name]
                 if method is Stage.connect and name == actor:
                     expected = KnownDifferences.backlog(expected)
                 if method is Stage.subscribe:
-                    assert sorted(found, key=repr) == sorted(map(comparable, expected), key=repr), name
+                    assert sorted(map(comparable, found), key=repr) == sorted(map(comparable, expected), key=repr), name
                 else:
-                    assert found == [comparable(message) for message in KnownDifferences.one_copy(expected)], name
+                    merged = [list(map(comparable, KnownDifferences.one_copy(it))) for it in (found, expected)]
+                    assert merged[0] == merged[1], name
+                    assert KnownDifferences.copies_with_ids(found) == KnownDifferences.copies_with_ids(expected), name

@@ -1,7 +1,5 @@
 """Quotas: what counts for them, and what passes their pauses."""
 
-import pytest
-from devices import HOUR
 from packets import V5, Kind, Message
 
 
@@ -36,40 +34,68 @@ def test_a_return_during_the_pause_of_a_quota_counts_the_lost_messages(server, o
     assert "publish with QoS 1" in server.logged()
 
 
-@pytest.mark.parametrize(("filter_count", "will_bytes", "retained_count"), [(200, 0, 0), (0, 60_000, 0), (0, 0, 100)])
-def test_the_saves_of_a_large_session_count_as_published(server, open_bare, filter_count, will_bytes, retained_count):
-    meter = open_bare(server, V5)
-    will = Message("state/meter", b"x" * will_bytes, 1)
-    meter.connect(meter.encode.connect("meter", will=will, properties=[("session_expiry", HOUR)]))
-    retained = [Message(f"cmd/{number}/{'x' * 900}", b"on", 1, retain=True) for number in range(retained_count)]
-    meter.publish(*retained)
-    meter.subscribe({"cmd/#": 1} | {f"{number}/{'x' * 1000}": 1 for number in range(filter_count)})
-    # Without their acks, the topics of these messages are in each save.
-    for _ in retained:
-        meter.expect(Kind.PUBLISH)
+def session_bytes(server):
+    """The size of the logs that have the sessions."""
+    return sum(file.stat().st_size for file in server.directory.glob("data/streams/*-__mqtt/*/*.log"))
 
+
+def test_a_large_session_writes_little_for_qos_2_and_for_a_reconnect(server, connect_bare):
+    meter = connect_bare(server, "meter")
+    meter.subscribe({"own": 2} | {f"{number}/{'x' * 1000}": 0x21 for number in range(1000)})
+    before = session_bytes(server)
+    for _ in range(20):
+        meter.publish(Message("own", b"x", 2))
+        meter.receive()
+    after_messages = session_bytes(server)
+    assert 0 < after_messages - before < 2 * 20 * 1024
+    for _ in range(20):
+        connect_bare(server, "meter").vanish()
+    assert session_bytes(server) - after_messages < 20 * 1024
+
+
+def test_a_large_save_counts_as_published(server, connect_bare):
+    meter = connect_bare(server, "meter")
     server.admin("quotas", "set", "client", "meter", "--produce", "100")
-    meter.send(meter.encode.publish(Message("sensors/small", b"", 2), 1))
-    meter.expect(Kind.PUBREC, 1)
+    meter.subscribe({f"{number}/{'x' * 1000}": 1 for number in range(200)})
     meter.send(meter.encode.publish(Message("sensors/held", b"", 1), 2))
     # Without a pause, the server would take the message before the first ping, and commit it before this one.
     meter.ping()
     server.fill("sensors/other", ["behind it"])
-    assert [it["key"] for it in server.messages("mqtt")][retained_count:] == ["sensors/small", "sensors/other"]
+    assert [it["key"] for it in server.messages("mqtt")] == ["sensors/other"]
 
 
-def test_the_saves_for_deliveries_count_as_fetched(server, connect_bare, open_bare):
-    meter = open_bare(server, V5)
-    will = Message("state/meter", b"x" * 60_000, 1)
-    properties = [("session_expiry", HOUR), ("receive_maximum", 1)]
-    meter.connect(meter.encode.connect("meter", will=will, properties=properties))
-    meter.subscribe({"cmd/#": 2})
-    server.admin("quotas", "set", "client", "meter", "--produce", "100", "--fetch", "100")
-    connect_bare(server, "control").publish(Message("cmd/meter", b"first", 2), Message("cmd/meter", b"held", 2))
-    assert meter.receive().payload == b"first"
-
-    # The client may still publish. Without a pause, the next delivery would come before this ack.
-    meter.publish(Message("sensors/small", b"", 1))
-    assert not meter.unread
+def test_a_large_will_counts_as_published(server, open_bare):
+    server.admin("quotas", "set", "client", "meter", "--produce", "100")
+    first, second = open_bare(server, V5), open_bare(server, V5)
+    packet = first.encode.connect("meter", will=Message("state/meter", b"x" * 60_000, 1))
+    first.connect(packet)
+    second.send(packet)
+    # Without a pause, the second connection would take over, and the will of the first would be published.
+    server.fill("sensors/other", ["behind it"])
+    first.ping()
     server.admin("quotas", "remove", "client", "meter", "--yes")
+    assert second.expect(Kind.CONNACK).codes == [0]
+
+
+def test_the_saves_for_deliveries_count_as_fetched(server, connect_bare):
+    meter = connect_bare(server, "meter", receive_maximum=100)
+    control = connect_bare(server, "control")
+    control.publish(*[Message(f"cmd/{number:03}/{'x' * 900}", b"on", 2, retain=True) for number in range(20)])
+    # The topics of these messages are also in the save that they wait for, so each counts twice.
+    server.admin("quotas", "set", "client", "meter", "--fetch", "25000")
+    meter.subscribe({"cmd/#": 2})
+    assert len([meter.receive() for _ in range(20)]) == 20
+    control.publish(Message("cmd/last", b"held", 1))
     assert meter.receive().payload == b"held"
+    assert 'liftbridge_quota_delayed_total{limit="fetch"' in server.metrics()
+
+
+def test_a_shared_subscription_counts_as_a_change(server, connect_bare):
+    server.admin("quotas", "set", "client", "meter", "--changes", "1")
+    meter = connect_bare(server, "meter")
+    meter.subscribe({f"$share/{number}/t": 1 for number in range(31)})
+    meter.send(meter.encode.subscribe({"$share/held/t": 1}))
+    meter.ping()
+    assert b"$share/held" not in server.admin("queues", "list")
+    server.admin("quotas", "remove", "client", "meter", "--yes")
+    assert meter.expect(Kind.SUBACK).codes == [1]

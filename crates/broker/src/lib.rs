@@ -17,6 +17,7 @@
 //! | `coordinators`, `group_state`, `queue_state` | the machines of the internal streams; the members of groups; queues at work |
 //! | `schema_state` | the copy of the registry, and compiled schemas |
 //! | `balancing_state` | the settings of balancing, and how long each server has been away |
+//! | `mqtt_candidates` | the retained messages of MQTT's clients, on their way to their table |
 //! | `mqtt_connections` | the MQTT connections of this server, for other servers to end |
 //! | `node`, `broker` | the parts of one running broker, and the handle on them |
 //! | `housekeeping` | agrees with the other servers on time, settings, former replicas and tombstones |
@@ -79,6 +80,7 @@ mod link_service;
 mod links;
 mod long_work;
 mod mqtt;
+mod mqtt_candidates;
 mod mqtt_connections;
 mod node;
 mod own_streams;
@@ -168,7 +170,8 @@ pub use links::{
     ReplaysCopy, ReplaysOutcome, SharedLetters,
 };
 pub use long_work::run_long_work;
-pub use mqtt::{HeldSession, KickMqttSession, MessageSource, OpenedSession, TopicError, TopicStream};
+pub use mqtt::{HeldSession, KickMqttSession, MessageSource, OpenedSession, SessionSave, TopicError, TopicStream};
+pub use mqtt_candidates::ProposedCandidate;
 pub use own_streams::AuditStreamError;
 pub use peers::calls::{self, ProposeAnswer, StoredPosition};
 pub use peers::{Join, JoinAnswer, NoPeers, PeerError, PeerFuture, PeerInbox, Peers};

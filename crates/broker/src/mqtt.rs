@@ -4,12 +4,15 @@
 //! |---|---|
 //! | `tables` | creates `__mqtt` and `__mqtt_retained`, and brings calls to their leaders |
 //! | `sessions` | opens, saves and closes the session of a connection |
-//! | `topics` | finds the streams of topics, and stores retained messages |
+//! | `topics` | finds the streams of topics |
+//! | `retaining`, `searching` | store and read retained messages, and look for them in the logs after a crash |
 //! | `shares` | creates and deletes the queues of shared subscriptions |
 //! | `upkeep` | publishes wills, and finds connections that have ended unnoticed |
 //! | `operating` | what operators ask |
 
 mod operating;
+mod retaining;
+mod searching;
 mod sessions;
 mod shares;
 mod tables;
@@ -17,6 +20,6 @@ mod topics;
 mod upkeep;
 
 pub use operating::KickMqttSession;
-pub use sessions::{HeldSession, OpenedSession};
+pub use sessions::{HeldSession, OpenedSession, SessionSave};
 pub use topics::{MessageSource, TopicError, TopicStream};
 pub(crate) use upkeep::maintain_sessions;

@@ -1,6 +1,7 @@
 //! The MQTT connections of this server, so that other servers can end them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_mqtt_state::Eviction;
@@ -9,13 +10,19 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// How long an earlier connection may take to save its session. Then the next one goes on without it.
+use crate::mqtt_candidates::CandidateOutbox;
+
+/// How long the server of an earlier connection may be silent. Then the next connection goes on without its last save.
 pub(crate) const EVICTION_TIMEOUT: Duration = Duration::from_secs(1);
+/// After this time, that server answers that the connection still works on its client's last packets.
+pub(crate) const EVICTION_ANSWER_TIME: Duration = Duration::from_millis(800);
 
 #[derive(Debug, Default)]
 pub(crate) struct MqttConnections {
     connections: Mutex<Connections>,
     pub(crate) pauses: RwLock<Pauses>,
+    /// Their retained messages.
+    pub(crate) candidates: Arc<CandidateOutbox>,
 }
 
 /// Notices when the process has stood still for so long that it may have missed an eviction.

@@ -1,15 +1,19 @@
 //! What one server asks another about MQTT. The server of the client has checked its rights. Each call can be repeated.
+//!
+//! Servers of different releases exchange these types, so their fields never change, and new variants go to the end.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use liftbridge_auth::Owner;
 use liftbridge_errors::classes;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::changes::SessionChanges;
 use crate::filter::Filter;
 use crate::message::{RoutedMessage, SessionKey};
-use crate::session::{ConnectionId, Positions, ServerRun, SessionState};
+use crate::position::{EpochOffset, PartitionKey, PartitionOffset, Positions};
+use crate::session::{ConnectionId, ServerRun, SessionState};
 
 /// The most sessions of a list.
 pub(crate) const LISTED_MAX: usize = 1000;
@@ -21,10 +25,11 @@ pub enum MqttCall {
     Sessions(u32, Box<SessionRequest>),
     /// For the leader of `__mqtt_retained`.
     Retained(Box<RetainedRequest>),
-    /// For the same leader, which stores the message only if this connection may still publish. Otherwise a call that
-    /// was delayed could replace a value of the client's next connection.
+    /// Sets a retained message below feature level 25. The same leader stores it only if this connection may still
+    /// publish. Otherwise a call that was delayed could replace a value of the client's next connection.
     Retain(ConnectionId, Box<RoutedMessage>),
-    /// For the server of a connection. It answers when the connection has saved its session.
+    /// For the server of a connection. It answers `Done` when the connection has saved its session, or `Held` if that
+    /// takes longer.
     Evict(ConnectionId, Eviction),
 }
 
@@ -44,7 +49,7 @@ pub enum Eviction {
 pub enum SessionRequest {
     /// Gives a session to a connection. The answer is `Opened` or `Held`.
     Open(OpenSession),
-    /// Replaces the state of a connection's session.
+    /// Replaces the state of a connection's session, below feature level 25.
     Save {
         /// The connection.
         connection: ConnectionId,
@@ -55,8 +60,8 @@ pub enum SessionRequest {
     },
     /// Fails if the session has a later connection, or if this one has ended and owes no will.
     MayPublish(SessionKey, ConnectionId),
-    /// Ends a connection.
-    Close(CloseSession),
+    /// Ends a connection, below feature level 25.
+    Close(CloseSession<SessionState>),
     /// Asks which connections of a server hold a session. The answer is `Connections`.
     ConnectionsOf(ServerRun),
     /// These connections have ended without a `Close`.
@@ -69,6 +74,17 @@ pub enum SessionRequest {
     SharedFilters,
     /// Adds a session from a backup. One that exists gets only the positions that it lacks.
     Restore(OpenSession, SessionState),
+    /// Changes some parts of a connection's session.
+    SaveChanges {
+        /// The connection.
+        connection: ConnectionId,
+        /// See `Save`.
+        sequence: u64,
+        /// The changes since the last save that is known to be committed.
+        changes: SessionChanges,
+    },
+    /// Ends a connection.
+    CloseWithChanges(CloseSession<SessionChanges>),
 }
 
 /// What a CONNECT asks for.
@@ -95,11 +111,11 @@ pub struct OpenSession {
 
 /// The end of a connection.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct CloseSession {
+pub struct CloseSession<S> {
     /// The connection.
     pub connection: ConnectionId,
-    /// The last state of its session.
-    pub state: SessionState,
+    /// The last save of its session.
+    pub save: S,
     /// A DISCONNECT can change this.
     pub expiry_seconds: u32,
     /// What becomes of the will.
@@ -118,17 +134,68 @@ pub enum WillChoice {
 /// A request to [`Retained`](crate::Retained).
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum RetainedRequest {
-    /// Replaces the retained message of a topic. An empty payload deletes it.
+    /// Replaces the retained message of a topic, below feature level 25. An empty payload deletes it.
     Put(RoutedMessage),
     /// Adds a message from a backup, unless its topic has one.
     Restore(RoutedMessage),
-    /// The answer is `Retained`.
+    /// Reads the newest values, below feature level 25. The answer is `Retained`.
     Read {
         /// The wanted topics.
         filter: Filter,
         /// Only topics that sort after this one.
         after: String,
     },
+    /// The answer is `Refused`.
+    Report(CandidateReport),
+    /// The answer is `Retained`.
+    ReadAt(ReadRetained),
+}
+
+/// What a server tells the table about the retained messages of its clients.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CandidateReport {
+    /// The server.
+    pub server: ServerRun,
+    /// What has become of earlier candidates, by their numbers.
+    pub fates: Vec<(u64, Fate)>,
+    /// The messages that it is about to append.
+    pub candidates: Vec<Candidate>,
+}
+
+/// A message with the retain flag that is not appended yet.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Candidate {
+    /// Its number on its server.
+    pub number: u64,
+    /// The message.
+    pub routed: RoutedMessage,
+    /// The partition that will get it.
+    pub partition: PartitionKey,
+    /// Its offset will not be lower than this.
+    pub log_end: EpochOffset,
+}
+
+/// What has become of a candidate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Fate {
+    /// It is committed here.
+    Stored(PartitionOffset),
+    /// It will never be in the log.
+    NotStored,
+    /// Only the log can tell.
+    Unknown,
+}
+
+/// Asks for the retained messages as they were at the positions of a subscriber, which gets all later ones from the
+/// streams.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReadRetained {
+    /// The wanted topics.
+    pub filter: Filter,
+    /// Only topics that sort after this one.
+    pub after: String,
+    /// The positions.
+    pub positions: BTreeMap<PartitionKey, EpochOffset>,
 }
 
 /// The answer to a call.
@@ -148,6 +215,8 @@ pub enum MqttAnswer {
     Filters(BTreeSet<Filter>),
     /// Retained messages.
     Retained(RetainedPage),
+    /// The candidates for which the table has no room, by their numbers. It has taken the others.
+    Refused(BTreeMap<u64, MqttError>),
 }
 
 /// Some retained messages, by topic.
@@ -190,6 +259,7 @@ pub struct SessionSummary {
     /// The number of all its filters.
     pub filter_count: u64,
     /// Its positions, if it has no connection. Its lag follows from them.
+    #[serde(with = "crate::position::stored::positions")]
     pub positions: Positions,
     /// See [`SessionState::lag`].
     pub lag: Option<u64>,

@@ -6,28 +6,61 @@ use bytes::Bytes;
 use postcard::ser_flavors::Size;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use thiserror::Error;
 
-const VERSION: u8 = 1;
+/// The first byte. Calls have only the first version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Version {
+    First = 1,
+    Second = 2,
+}
 
-/// The bytes of a record or a call.
+/// Why bytes are no record or call.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum DecodeError {
+    /// A later release has written them.
+    #[error("it has an unknown version: upgrade this server")]
+    UnknownVersion,
+    /// They do not fit their version.
+    #[error("it is malformed: {0}")]
+    Malformed(postcard::Error),
+}
+
+/// The bytes of a call or its answer.
 pub fn encode(value: &impl Serialize) -> Bytes {
-    postcard::to_extend(value, vec![VERSION]).expect("all lists have a known length, and a vector grows").into()
+    encode_as(Version::First, value)
+}
+
+pub(crate) fn encode_as(version: Version, value: &impl Serialize) -> Bytes {
+    postcard::to_extend(value, vec![version as u8]).expect("all lists have a known length, and a vector grows").into()
 }
 
 /// The length of what [`encode`] would return, without allocating it.
 pub fn encoded_len(value: &impl Serialize) -> usize {
-    postcard::serialize_with_flavor(&(VERSION, value), Size::default()).expect("all lists have a known length")
+    1 + postcard::serialize_with_flavor::<_, _, usize>(value, Size::default()).expect("all lists have a known length")
 }
 
 /// Reads what [`encode`] has written.
 ///
 /// # Errors
 /// What is wrong with the bytes.
-pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    match bytes {
-        [VERSION, value @ ..] => postcard::from_bytes(value).map_err(|error| format!("it is malformed: {error}")),
-        _ => Err("it has an unknown version: upgrade this server".to_owned()),
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
+    match read_version(bytes)? {
+        (Version::First, value) => read_value(value),
+        (Version::Second, _) => Err(DecodeError::UnknownVersion),
     }
+}
+
+pub(crate) fn read_version(bytes: &[u8]) -> Result<(Version, &[u8]), DecodeError> {
+    match bytes {
+        [1, value @ ..] => Ok((Version::First, value)),
+        [2, value @ ..] => Ok((Version::Second, value)),
+        _ => Err(DecodeError::UnknownVersion),
+    }
+}
+
+pub(crate) fn read_value<T: DeserializeOwned>(value: &[u8]) -> Result<T, DecodeError> {
+    postcard::from_bytes(value).map_err(DecodeError::Malformed)
 }
 
 /// Lets serde copy a payload in one piece.

@@ -7,36 +7,44 @@
 //! |---|---|
 //! | `topic`, `filter` | which topics and filters are valid, what matches, and their subjects |
 //! | `topic_streams` | which stream has a topic |
-//! | `message` | a message with its properties, and its form in a stream |
-//! | `session`, `window`, `receipts` | the state of one session. Its connection changes it, and saves it as a whole |
+//! | `message`, `position` | a message with its properties, its form in a stream, and where it is stored |
+//! | `session`, `subscriptions`, `window`, `unreleased` | the state of one session, as its connection has it |
+//! | `changes` | what a save has to write |
 //! | `sessions`, `retained` | the machines of `__mqtt` and `__mqtt_retained` |
 //! | `calls` | what a server asks these machines |
-//! | `table`, `encoding` | their records |
+//! | `stored`, `table`, `encoding` | their records |
 
 mod calls;
+mod changes;
 mod encoding;
 mod filter;
 mod message;
-mod receipts;
+mod position;
 mod retained;
 mod session;
 mod sessions;
+pub mod stored;
+mod subscriptions;
 mod table;
 mod topic;
 mod topic_streams;
+mod unreleased;
 mod window;
 
 pub use calls::{
-    CloseSession, Eviction, MqttAnswer, MqttCall, MqttError, OpenSession, RetainedPage, RetainedRequest, SessionList,
-    SessionRequest, SessionSummary, WillChoice,
+    Candidate, CandidateReport, CloseSession, Eviction, Fate, MqttAnswer, MqttCall, MqttError, OpenSession,
+    ReadRetained, RetainedPage, RetainedRequest, SessionList, SessionRequest, SessionSummary, WillChoice,
 };
-pub use encoding::{decode, encode, encoded_len};
-pub use filter::Filter;
+pub use changes::{ChangeTracker, SessionChanges};
+pub use encoding::{DecodeError, decode, encode, encoded_len};
+pub use filter::{Filter, for_each_match};
 pub use message::{Properties, Qos, RoutedMessage, SessionKey, TopicMessage};
-pub use receipts::{Append, Arrival, Receipts};
-pub use retained::Retained;
-pub use session::{ConnectionId, Epochs, Positions, ServerRun, SessionState, Subscription, SubscriptionOptions};
-pub use sessions::{DueWill, Sessions, StoredSession};
+pub use position::{EpochOffset, Epochs, PartitionKey, PartitionOffset, Positions};
+pub use retained::{CandidateId, Finding, ReadTurn, Retained, Search};
+pub use session::{ConnectionId, ServerRun, SessionState};
+pub use sessions::{DueWill, SessionEntry, SessionFormat, Sessions};
+pub use subscriptions::{Overlaps, Subscription, SubscriptionOptions, Subscriptions};
 pub use topic::{InvalidTopic, is_valid_text, subject_of};
 pub use topic_streams::TopicStreams;
-pub use window::{DeliveryTerms, InFlight, LogPlace, PacketId, PartitionKey, Source, Window};
+pub use unreleased::{AppendAttempt, Arrival, Unreleased};
+pub use window::{DeliveryTerms, InFlight, PacketId, Source, Window};

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use liftbridge_auth::Owner;
 use liftbridge_commitlog::{KAFKA_NULL_HEADER, KAFKA_NULL_MARK, Record};
 use liftbridge_types::internal_streams::MQTT_SESSIONS;
-use liftbridge_types::{Header, MESSAGE_ID_HEADER, Message, REPLY_HEADER, SUBJECT_HEADER};
+use liftbridge_types::{
+    DELAY_HEADER, DELIVER_AT_HEADER, Header, MESSAGE_ID_HEADER, Message, REPLY_HEADER, SUBJECT_HEADER,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::topic::is_valid_text;
@@ -112,6 +114,16 @@ pub struct RoutedMessage {
     pub owner: Option<Owner>,
 }
 
+impl RoutedMessage {
+    /// Whether a record of its stream is this retained message, or an equal one of the same session.
+    pub fn is_retained_in(&self, record: &Record) -> bool {
+        record.key.as_deref() == Some(self.message.topic.as_bytes())
+            && record.value == self.message.payload
+            && record.headers.iter().any(|header| header.name == RETAIN)
+            && SessionKey::of_publisher(record).as_ref() == Some(&self.publisher)
+    }
+}
+
 impl TopicMessage {
     /// The message for a stream. With an id, the stream stores it only once.
     pub fn to_stored(&self, publisher: &SessionKey, id: Option<&str>) -> Message {
@@ -196,7 +208,11 @@ fn valid_text(bytes: &[u8]) -> Option<&str> {
     str::from_utf8(bytes).ok().filter(|text| is_valid_text(text))
 }
 
+/// Whether a user property must not become a header of its name. Any publisher may delay its message for queues.
 fn is_reserved(name: &str) -> bool {
+    if [DELAY_HEADER, DELIVER_AT_HEADER].contains(&name) {
+        return false;
+    }
     let first_word = name.split_once('-').map_or("", |(word, _)| word);
     ["MQTT", "Liftbridge", "Nats", "Kafka"].iter().any(|word| word.eq_ignore_ascii_case(first_word))
         || [SUBJECT_HEADER, REPLY_HEADER, b""].contains(&name.as_bytes())
@@ -209,7 +225,7 @@ mod tests {
 
     #[test]
     fn a_message_comes_back_whole_and_its_user_properties_forge_nothing() {
-        let names = ["a", "MQTT-User", "a", "liftbridge-ttl", "subject", "", "MQTT-Property-x"];
+        let names = ["a", "MQTT-User", "a", "liftbridge-ttl", "subject", "", "MQTT-Property-x", DELAY_HEADER];
         let properties = Properties {
             payload_format: Some(1),
             expiry_seconds: Some(7),
@@ -229,6 +245,7 @@ mod tests {
 
         let record = record_of(message.to_stored(&publisher, Some("id")));
         assert_eq!(TopicMessage::of_stored("t".to_owned(), &record), message);
+        assert!(record.headers.iter().any(|header| header.name == DELAY_HEADER));
         assert_eq!(SessionKey::of_publisher(&record), Some(publisher));
     }
 

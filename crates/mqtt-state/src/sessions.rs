@@ -1,12 +1,13 @@
 //! The machine of one partition of `__mqtt`: which connection has each session, when its will is due, and when it
 //! expires.
 
+mod entry;
 mod indexes;
-mod stored_session;
+mod records;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use liftbridge_commitlog::Record;
@@ -15,11 +16,15 @@ use liftbridge_coordinator::{Effects, Machine, Millis, SharedTable, TableUse};
 use crate::calls::{
     CloseSession, LISTED_MAX, MqttAnswer, MqttError, OpenSession, SessionList, SessionRequest, WillChoice,
 };
+use crate::changes::SessionChanges;
 use crate::message::{RoutedMessage, SessionKey};
 use crate::session::{ConnectionId, ServerRun, SessionState};
-use crate::table::{EXPIRED_AT_ONCE_MAX, Entry, Table};
+use crate::stored::{PartKey, SessionRecord};
+use crate::table::{EXPIRED_AT_ONCE_MAX, Table, TableRecord};
+pub use entry::SessionEntry;
 use indexes::Indexes;
-pub use stored_session::StoredSession;
+use records::Row;
+pub use records::SessionFormat;
 
 /// A will that has to be published.
 #[derive(Clone, Debug)]
@@ -33,7 +38,9 @@ pub struct DueWill {
 /// The sessions of one partition.
 #[derive(Debug, Default)]
 pub struct Sessions {
-    table: Table<StoredSession>,
+    table: Table<SessionRecord>,
+    rows: BTreeMap<SessionKey, Box<Row>>,
+    format: SessionFormat,
     indexes: Indexes,
     /// The entry of the index at which the next search for due wills begins.
     next_will: (Millis, SessionKey),
@@ -44,7 +51,7 @@ pub struct Sessions {
 
 impl Machine for Sessions {
     type Answer = ();
-    const TABLE: &'static SharedTable = StoredSession::MEMORY;
+    const TABLE: &'static SharedTable = SessionRecord::MEMORY;
     const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
     const FOLLOWS_LOG: bool = false;
     const NEEDS_ALL_RECORDS: bool = true;
@@ -56,15 +63,19 @@ impl Machine for Sessions {
 
     fn begin(&mut self, now: Millis) {
         self.now = now;
-        self.table.begin();
-        self.table.range(..).for_each(|session| self.indexes.add(session));
+        for row in Row::load_all(&mut self.table) {
+            if let Some(older) = self.unlink(row.session.key()) {
+                older.delete(&mut self.table);
+            }
+            self.link(Box::new(row));
+        }
     }
 
     fn pass_time(&mut self, now: Millis) {
         self.now = now;
         let expired = self.indexes.expiries.iter().take_while(|(time, _)| *time <= now).take(EXPIRED_AT_ONCE_MAX);
         for (_, key) in Vec::from_iter(expired.cloned()) {
-            self.change(&key, StoredSession::end);
+            self.change(&key, SessionEntry::end);
         }
     }
 
@@ -82,6 +93,11 @@ impl Machine for Sessions {
 }
 
 impl Sessions {
+    /// Sets how it writes from now on.
+    pub fn set_format(&mut self, format: SessionFormat) {
+        self.format = format;
+    }
+
     /// Carries out a request.
     ///
     /// # Errors
@@ -89,19 +105,29 @@ impl Sessions {
     pub fn handle(&mut self, request: SessionRequest) -> Result<MqttAnswer, MqttError> {
         match request {
             SessionRequest::Open(open) => return self.open(open),
-            SessionRequest::Save { connection, sequence, state } => self.save(&connection, sequence, state)?,
-            SessionRequest::MayPublish(key, connection) => {
-                let session = self.table.get(&key).filter(|session| session.opened.connection == connection);
-                session.filter(|it| it.connection().is_some() || it.opened.will.is_some()).ok_or(MqttError::Fenced)?;
+            SessionRequest::Save { connection, sequence, state } => {
+                let changes = self.held_by(&connection)?.changes_to(&state);
+                self.save(&connection, sequence, changes)?;
             }
-            SessionRequest::Close(close) => self.close(close)?,
+            SessionRequest::SaveChanges { connection, sequence, changes } => {
+                self.save(&connection, sequence, changes)?
+            }
+            SessionRequest::MayPublish(key, connection) => {
+                let session = self.get(&key).filter(|session| session.opened.connection == connection);
+                session.filter(|it| it.connection().is_some() || it.will().is_some()).ok_or(MqttError::Fenced)?;
+            }
+            SessionRequest::Close(CloseSession { connection, save, expiry_seconds, will }) => {
+                let save = self.held_by(&connection)?.changes_to(&save);
+                self.close(CloseSession { connection, save, expiry_seconds, will })?;
+            }
+            SessionRequest::CloseWithChanges(close) => self.close(close)?,
             SessionRequest::ConnectionsOf(server) => {
                 return Ok(MqttAnswer::Connections(self.indexes.connections_of(&server).collect()));
             }
             SessionRequest::Abandon(connections) => connections.iter().for_each(|it| self.abandon(it)),
             SessionRequest::Kick(key) => {
-                let connection = self.table.get(&key).ok_or(MqttError::NotFound)?.connection().cloned();
-                self.change(&key, StoredSession::end);
+                let connection = self.get(&key).ok_or(MqttError::NotFound)?.connection().cloned();
+                self.change(&key, SessionEntry::end);
                 return Ok(connection.map_or(MqttAnswer::Done, MqttAnswer::Held));
             }
             SessionRequest::List(text) => return Ok(MqttAnswer::Sessions(self.list(&text))),
@@ -114,8 +140,8 @@ impl Sessions {
     }
 
     /// All sessions.
-    pub fn all(&self) -> impl Iterator<Item = &StoredSession> {
-        self.table.range(..)
+    pub fn all(&self) -> impl Iterator<Item = &SessionEntry> {
+        self.rows.values().map(|row| &row.session)
     }
 
     /// The servers that have connections.
@@ -142,10 +168,10 @@ impl Sessions {
                 self.next_will = entry.clone();
                 break;
             }
-            if let Some(OpenSession { connection, will: Some(will), .. }) = self.table.get(key).map(|it| &it.opened)
-                && !begun.contains(connection)
+            if let Some(session) = self.get(key).filter(|session| !begun.contains(&session.opened.connection))
+                && let Some(will) = session.will()
             {
-                due.push(DueWill { connection: connection.clone(), will: RoutedMessage::clone(will) });
+                due.push(DueWill { connection: session.opened.connection.clone(), will: will.clone() });
             }
         }
         due
@@ -158,133 +184,174 @@ impl Sessions {
 
     /// Forgets a will that is committed, or that its stream will never take.
     pub fn on_will_done(&mut self, DueWill { connection, will }: &DueWill) {
-        if self.table.get(&will.publisher).is_some_and(|session| session.opened.connection == *connection) {
+        if self.get(&will.publisher).is_some_and(|session| session.opened.connection == *connection) {
             self.returning.remove(&will.publisher);
-            self.change(&will.publisher, |session, _| session.opened.will = None);
+            self.change(&will.publisher, |session, _| session.remove(&PartKey::Will));
         }
     }
 
     fn open(&mut self, open: OpenSession) -> Result<MqttAnswer, MqttError> {
-        if let Some(session) = self.table.get(&open.key) {
+        if let Some(session) = self.get(&open.key) {
             match session.connection() {
                 // The first answer was lost.
                 Some(holder) if *holder == open.connection => return Ok(session.answer_to_open()),
                 Some(holder) if Some(holder) != open.replaces.as_ref() => return Ok(MqttAnswer::Held(holder.clone())),
-                Some(_) => self.change(&open.key, StoredSession::disconnect),
+                Some(_) => self.change(&open.key, SessionEntry::disconnect),
                 None => {}
             }
         }
         // An expired session stays until its will is stored. Ending it again would cost a write for each attempt.
-        let must_end = |session: &StoredSession| match session.is_expired(self.now) {
-            true => session.opened.will.is_none(),
+        let must_end = |session: &SessionEntry| match session.is_expired(self.now) {
+            true => session.will().is_none(),
             false => open.clean_start,
         };
-        if self.table.get(&open.key).is_some_and(must_end) {
-            self.change(&open.key, StoredSession::end);
+        if self.get(&open.key).is_some_and(must_end) {
+            self.change(&open.key, SessionEntry::end);
         }
-        let before = self.table.get(&open.key);
+        let before = self.get(&open.key);
         // Otherwise a device's "offline" could follow its next "online".
-        if before.and_then(StoredSession::will_due_at).is_some_and(|time| time <= self.now) {
+        if before.and_then(SessionEntry::will_due_at).is_some_and(|time| time <= self.now) {
             self.returning.insert(open.key);
             return Err(MqttError::unavailable("the will of the client's last connection is not stored yet"));
         }
-        let session = StoredSession::new(open, before.map(|before| before.state.clone()));
-        self.table.check_room(&session)?;
-        let answer = session.answer_to_open();
-        self.put(session);
+        let growth = growth_by(&open, before);
+        let is_resumed = before.is_some();
+        self.table.check_room(open.owner.as_ref(), growth)?;
+        let mut row = self.unlink(&open.key).unwrap_or_else(|| Box::new(Row::new(&mut self.table)));
+        row.session.is_resumed = is_resumed;
+        row.session.connect(open);
+        let answer = row.session.answer_to_open();
+        self.put(row);
         Ok(answer)
     }
 
-    fn save(&mut self, connection: &ConnectionId, sequence: u64, state: SessionState) -> Result<(), MqttError> {
+    fn save(&mut self, connection: &ConnectionId, sequence: u64, changes: SessionChanges) -> Result<(), MqttError> {
         let before = self.held_by(connection)?;
-        if sequence > before.sequence {
-            // A full table still takes acks and positions. Otherwise clients would get their messages again.
-            let has_more_filters = state.filter_bytes() > before.state.filter_bytes();
-            let session = StoredSession { opened: before.opened.clone(), state, sequence, ..*before };
-            if has_more_filters {
-                self.table.check_room(&session)?;
-            }
-            self.put(session);
+        // The last save is applied again, because a crash may have cut off its end.
+        if sequence < before.sequence() {
+            return Ok(());
         }
+        let key = before.key().clone();
+        let owner = before.opened.owner.clone();
+        // A full table still takes acks and positions. Otherwise clients would get their messages again.
+        let growth = before.growth_by_filters(&changes);
+        self.table.check_room(owner.as_ref(), growth)?;
+        self.change(&key, |session, _| {
+            session.apply(changes);
+            session.set_sequence(sequence);
+        });
         Ok(())
     }
 
-    fn close(
-        &mut self,
-        CloseSession { connection, state, expiry_seconds, will }: CloseSession,
-    ) -> Result<(), MqttError> {
-        let before = self.held_by(&connection)?;
-        let mut session = StoredSession { opened: before.opened.clone(), state, ..*before };
-        session.opened.expiry_seconds = expiry_seconds;
-        session.opened.will.take_if(|_| will == WillChoice::Discard);
-        session.disconnect(self.now);
-        self.put(session);
+    fn close(&mut self, close: CloseSession<SessionChanges>) -> Result<(), MqttError> {
+        let key = self.held_by(&close.connection)?.key().clone();
+        self.change(&key, |session, now| {
+            session.apply(close.save);
+            session.opened.expiry_seconds = close.expiry_seconds;
+            if close.will == WillChoice::Discard {
+                session.remove(&PartKey::Will);
+            }
+            session.disconnect(now);
+        });
         Ok(())
     }
 
     fn abandon(&mut self, connection: &ConnectionId) {
         if let Some(key) = self.indexes.session_of(connection).cloned() {
-            self.change(&key, StoredSession::disconnect);
+            self.change(&key, SessionEntry::disconnect);
         }
     }
 
     fn restore(&mut self, open: OpenSession, mut state: SessionState) -> Result<(), MqttError> {
-        state.is_from_backup = true;
-        if let Some(existing) = self.table.get(&open.key) {
-            // Its client has given up the session of the backup.
-            if existing.opened.expiry_seconds == 0 {
-                return Ok(());
-            }
-            // The existing session keeps its own packet ids, so it gets these messages as new ones.
-            state.rewind_to_unacknowledged();
-            self.change(&open.key, |session, now| {
-                state.positions.extend(&session.state.positions);
-                // The next save of its connection would overwrite the positions. So the client has to connect again.
-                let is_changed = state.positions != session.state.positions || !session.state.is_from_backup;
-                if session.connection().is_some() && is_changed {
-                    session.disconnect(now);
-                }
-                session.state.positions = state.positions;
-                session.state.is_from_backup = true;
-            });
-        } else {
-            let mut session = StoredSession::new(OpenSession { will: None, ..open }, Some(state));
+        let Some(existing) = self.get(&open.key) else {
+            state.is_from_backup = true;
+            let mut session = SessionEntry::default();
+            session.connect(OpenSession { will: None, ..open });
+            session.apply(session.changes_to(&state));
             session.disconnect(self.now);
-            self.table.check_room(&session)?;
-            self.put(session);
+            self.table.check_room(session.opened.owner.as_ref(), session.memory_bytes())?;
+            let mut row = Box::new(Row::new(&mut self.table));
+            row.session = session;
+            self.put(row);
+            return Ok(());
+        };
+        // Its client has given up the session of the backup.
+        if existing.opened.expiry_seconds == 0 {
+            return Ok(());
         }
+        // The existing session keeps its own packet ids, so it gets these messages as new ones.
+        state.rewind_to_unacknowledged();
+        let present = existing.state();
+        state.positions.extend(&present.positions);
+        if state.positions == present.positions && present.is_from_backup {
+            return Ok(());
+        }
+        let changes =
+            existing.changes_to(&SessionState { positions: state.positions, is_from_backup: true, ..present });
+        self.change(&open.key, |session, now| {
+            session.apply(changes);
+            // Its connection does not know these positions. So the client has to connect again.
+            if session.connection().is_some() {
+                session.disconnect(now);
+            }
+        });
         Ok(())
     }
 
     fn list(&self, text: &str) -> SessionList {
         let is_wanted = |key: &SessionKey| key.user.iter().chain([&key.client_id]).any(|name| name.contains(text));
         let mut found = Vec::from_iter(self.all().filter(|session| is_wanted(session.key())));
-        found.sort_by_key(|session| (session.state.trouble.is_none(), session.state.missed == 0));
+        found.sort_by_cached_key(|session| (!session.has_trouble(), !session.has_missed()));
         let sessions = found.iter().take(LISTED_MAX).map(|session| session.summary(self.now)).collect();
         SessionList { sessions, count: found.len() as u64 }
     }
 
-    fn held_by(&self, connection: &ConnectionId) -> Result<&StoredSession, MqttError> {
-        self.indexes.session_of(connection).and_then(|key| self.table.get(key)).ok_or(MqttError::Fenced)
+    fn get(&self, key: &SessionKey) -> Option<&SessionEntry> {
+        self.rows.get(key).map(|row| &row.session)
     }
 
-    fn change(&mut self, key: &SessionKey, change: impl FnOnce(&mut StoredSession, Millis)) {
-        if let Some(mut session) = self.table.get(key).cloned() {
-            change(&mut session, self.now);
-            self.put(session);
+    fn held_by(&self, connection: &ConnectionId) -> Result<&SessionEntry, MqttError> {
+        self.indexes.session_of(connection).and_then(|key| self.get(key)).ok_or(MqttError::Fenced)
+    }
+
+    fn change(&mut self, key: &SessionKey, change: impl FnOnce(&mut SessionEntry, Millis)) {
+        if let Some(mut row) = self.unlink(key) {
+            change(&mut row.session, self.now);
+            self.put(row);
         }
     }
 
     /// Stores a session, or deletes it if it has expired and owes no will.
-    fn put(&mut self, session: StoredSession) {
-        if let Some(before) = self.table.get(session.key()) {
-            self.indexes.remove(before);
-        }
-        if session.is_expired(self.now) && session.opened.will.is_none() {
-            self.table.remove(session.key());
+    fn put(&mut self, mut row: Box<Row>) {
+        if row.session.is_expired(self.now) && row.session.will().is_none() {
+            row.delete(&mut self.table);
         } else {
-            self.indexes.add(&session);
-            self.table.put(session);
+            row.write(&mut self.table, self.format);
+            self.link(row);
         }
+    }
+
+    fn link(&mut self, row: Box<Row>) {
+        self.indexes.add(&row.session);
+        self.table.holdings.add(row.session.opened.owner.as_ref(), row.session.memory_bytes());
+        self.rows.insert(row.session.key().clone(), row);
+    }
+
+    fn unlink(&mut self, key: &SessionKey) -> Option<Box<Row>> {
+        let row = self.rows.remove(key)?;
+        self.indexes.remove(&row.session);
+        self.table.holdings.remove(row.session.opened.owner.as_ref(), row.session.memory_bytes());
+        Some(row)
+    }
+}
+
+/// By how much a CONNECT lets the share of its owner grow.
+fn growth_by(open: &OpenSession, before: Option<&SessionEntry>) -> u64 {
+    let bytes_of = |will: Option<&RoutedMessage>| will.map_or(0, |will| will.message.memory_bytes() as u64);
+    let will_bytes = bytes_of(open.will.as_deref());
+    match before {
+        None => SessionEntry::memory_bytes_without_parts(&open.key) + will_bytes,
+        Some(before) if before.opened.owner == open.owner => will_bytes.saturating_sub(bytes_of(before.will())),
+        Some(before) => before.memory_bytes() - bytes_of(before.will()) + will_bytes,
     }
 }

@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 use crate::filter::Filter;
 use crate::topic::topic_of;
 
+/// The first level of all topics of Sparkplug B. It is the only level with a dot that a stream's name can have.
+const SPARKPLUG: &str = "spBv1.0";
+
 /// The streams for topics: the default stream, and all whose names begin with its name and a dot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicStreams {
@@ -20,14 +23,28 @@ impl TopicStreams {
     pub fn find<T>(&self, topic: &str, look_up: impl Fn(&str) -> Option<T>) -> Option<T> {
         let mut name = String::with_capacity(NAME_BYTES_MAX);
         name.push_str(&self.default);
-        for level in topic.split('/') {
-            if level.contains('.') || name.len() + level.len() >= NAME_BYTES_MAX {
+        // These levels would spell the name of Sparkplug's stream.
+        let levels = if topic == "spBv1/0" || topic.starts_with("spBv1/0/") { "spBv1" } else { topic };
+        for (index, level) in levels.split('/').enumerate() {
+            let has_name = !level.contains('.') || index == 0 && level == SPARKPLUG;
+            if !has_name || name.len() + level.len() >= NAME_BYTES_MAX {
                 break;
             }
             name.extend([".", level]);
         }
-        let names = std::iter::successors(Some(name.as_str()), |name| Some(name.rsplit_once('.')?.0));
+        let shorter = |name: &&str| -> Option<usize> {
+            if self.is_for_sparkplug(name) && name.len() == self.default.len() + 1 + SPARKPLUG.len() {
+                return Some(self.default.len());
+            }
+            name.rfind('.')
+        };
+        let names = std::iter::successors(Some(name.as_str()), |last| Some(&name[..shorter(last)?]));
         names.take_while(|name| name.len() >= self.default.len()).find_map(look_up)
+    }
+
+    /// Whether this is `mqtt.spBv1.0` or a stream below it. Release 0.1.3 does not deliver their messages.
+    pub fn is_for_sparkplug(&self, stream: &str) -> bool {
+        self.first_levels(stream).is_some_and(|mut levels| levels.next() == Some(SPARKPLUG))
     }
 
     /// Whether this is one of the streams.
@@ -62,8 +79,11 @@ impl TopicStreams {
 
     /// The levels with which all topics of a stream begin.
     fn first_levels<'a>(&self, stream: &'a str) -> Option<impl Iterator<Item = &'a str>> {
-        let mut levels = stream.strip_prefix(&self.default)?.split('.');
-        (levels.next() == Some("")).then_some(levels)
+        let rest = stream.strip_prefix(&self.default)?;
+        let after_sparkplug = rest.strip_prefix('.').and_then(|rest| rest.strip_prefix(SPARKPLUG));
+        let after_sparkplug = after_sparkplug.filter(|rest| rest.is_empty() || rest.starts_with('.'));
+        let mut levels = after_sparkplug.unwrap_or(rest).split('.');
+        (levels.next() == Some("")).then(|| after_sparkplug.map(|_| SPARKPLUG).into_iter().chain(levels))
     }
 }
 
@@ -89,6 +109,21 @@ mod tests {
         assert_eq!(streams().topic_in("my.mqtt.a", Some(b"b/a"), None), None);
         assert_eq!(streams().topic_in("my.mqtt.a", Some(b"b/a"), Some(b"a.c")).unwrap(), "a/c");
         assert!(!streams().contains("my.mqtt2"));
+    }
+
+    #[test]
+    fn the_topics_of_sparkplug_can_have_streams() {
+        let stream_among = |names: &[&'static str], topic| {
+            let stream = streams().find(topic, |name| names.iter().copied().find(|it| *it == name)).unwrap();
+            assert_eq!(streams().topic_in(stream, Some(topic.as_bytes()), None).unwrap(), topic);
+            assert!(streams().can_match(stream, &topic.to_owned().try_into().unwrap()));
+            stream
+        };
+        let names = ["my.mqtt", "my.mqtt.spBv1", "my.mqtt.spBv1.0", "my.mqtt.spBv1.0.plant"];
+        assert_eq!(stream_among(&names, "spBv1.0/plant/NBIRTH/edge"), "my.mqtt.spBv1.0.plant");
+        assert_eq!(stream_among(&names, "spBv1.0/STATE/host"), "my.mqtt.spBv1.0");
+        assert_eq!(stream_among(&names, "spBv1/0/plant"), "my.mqtt.spBv1");
+        assert_eq!(stream_among(&names[..2], "spBv1.0/STATE/host"), "my.mqtt");
     }
 
     proptest! {

@@ -144,7 +144,9 @@ impl Input {
         let limit = self.packet_bytes_max;
         match packet_bytes(unread)? {
             Some(bytes) if bytes > limit => {
-                Err(Reason::TooLarge.because(format_args!("a packet has {bytes} bytes, and the limit is {limit}")))
+                let remedy = if limit == CONNECT_BYTES_MAX { "" } else { ": raise `clustering.replication.max.bytes`" };
+                Err(Reason::TooLarge
+                    .because(format_args!("a packet has {bytes} bytes, and the limit is {limit}{remedy}")))
             }
             bytes => Ok(bytes.filter(|bytes| *bytes <= unread.len())),
         }

@@ -27,6 +27,8 @@ pub struct Connect {
     pub(crate) client_id: String,
     pub(crate) user: Option<String>,
     pub(crate) password: Option<Vec<u8>>,
+    /// Mosquitto's bridges say so. The standard does not have this.
+    pub(crate) is_bridge: bool,
     pub(crate) clean_start: bool,
     pub(crate) keep_alive_seconds: u16,
     pub(crate) session_expiry_seconds: u32,
@@ -94,6 +96,8 @@ pub(crate) enum SendRetained {
 
 /// Reason codes from this one on are failures.
 pub(crate) const FIRST_FAILURE_CODE: u8 = 0x80;
+
+pub(crate) const PINGRESP: &[u8] = &[first_byte::PINGRESP, 0];
 
 /// The first byte of each packet, with the flags that the standard fixes.
 mod first_byte {

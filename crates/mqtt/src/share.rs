@@ -1,14 +1,16 @@
 //! A member of a shared subscription. It takes messages from the subscription's queue, keeps their locks alive, and
 //! brings the client's acks back.
 
+mod inbox;
+
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_auth::{Action, Authorized};
-use liftbridge_broker::{SettleResult, TakenMessage, UseQueue};
+use liftbridge_broker::{SettleResult, TakenMessage, UseQueue, record_memory_bytes};
 use liftbridge_gate::{Caller, Need};
 use liftbridge_mqtt_state::Filter;
-use liftbridge_pool::Claim;
 use liftbridge_queues::{Ticket, Verdict};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -16,11 +18,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+pub(crate) use self::inbox::{Inbox, Taken};
 use crate::context::Context;
-use crate::delivery::Delivery;
+use crate::delivery::delivery_of;
 
-/// The most messages that one member holds. That also bounds both channels.
-const HELD_MAX: u16 = 32;
+const SETTLED_AT_ONCE_MAX: usize = 1000;
 /// A take is never cancelled, because its messages would stay locked. So it is short.
 const TAKE_WAIT: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -30,6 +32,9 @@ const SETTLE_ATTEMPTS: usize = 5;
 /// A third of the queue's lock.
 const EXTEND_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The messages that a member has locked.
+type Held = Mutex<BTreeSet<Ticket>>;
+
 /// A verdict on its way to the queue. Its message counts as held until it is there.
 struct Settling {
     ticket: Ticket,
@@ -37,24 +42,21 @@ struct Settling {
     _place: Option<OwnedSemaphorePermit>,
 }
 
-/// A message that is locked for one member. If it is dropped without a verdict, it goes back to the queue.
-pub(crate) struct Locked {
-    pub(crate) filter: Filter,
-    pub(crate) delivery: Delivery,
+/// The lock of a message in its queue. If it is dropped without a verdict, the message goes back there.
+pub(crate) struct Lock {
     ticket: Ticket,
     verdict: Verdict,
     verdicts: UnboundedSender<Settling>,
     place: Option<OwnedSemaphorePermit>,
-    _memory: Claim,
 }
 
-impl Locked {
+impl Lock {
     pub(crate) fn settle(mut self, verdict: Verdict) {
         self.verdict = verdict;
     }
 }
 
-impl Drop for Locked {
+impl Drop for Lock {
     fn drop(&mut self) {
         // The receiver lives as long as any sender.
         let _ = self.verdicts.send(Settling {
@@ -74,16 +76,17 @@ pub(crate) struct Member {
     pub(crate) context: Arc<Context>,
     pub(crate) caller: Caller,
     pub(crate) filter: Filter,
-    pub(crate) connection: UnboundedSender<Box<Locked>>,
+    pub(crate) inbox: Inbox,
 }
 
 impl Member {
-    /// Takes messages until the guard is dropped. It settles those that it has taken after that, too.
-    pub(crate) fn start(self, receive_max: u16) -> DropGuard {
+    /// Takes messages until the guard is dropped. It settles those that it has taken after that, too. `held_max` also
+    /// bounds both channels.
+    pub(crate) fn start(self, held_max: u16) -> DropGuard {
         let left = CancellationToken::new();
         let guard = left.clone().drop_guard();
         tokio::spawn(self.caller.clone().in_turns(async move {
-            let places = Arc::new(Semaphore::new(HELD_MAX.min(receive_max).into()));
+            let places = Arc::new(Semaphore::new(held_max.into()));
             let (verdicts, receiver) = unbounded_channel();
             let held = Mutex::default();
             tokio::join!(self.take_all(&left, places, &held, verdicts), self.settle_all(&held, receiver));
@@ -95,39 +98,35 @@ impl Member {
         &self,
         left: &CancellationToken,
         places: Arc<Semaphore>,
-        held: &Mutex<Vec<Ticket>>,
+        held: &Held,
         verdicts: UnboundedSender<Settling>,
     ) {
         let mut join_at = Instant::now();
+        let mut was_full = false;
         let place_count = places.available_permits();
-        while left.run_until_cancelled(places.acquire()).await.is_some() {
-            // A member that holds nothing goes on even if its user has no memory left.
-            let has_room = held.lock().is_empty() || self.caller.claim_for_deliveries().try_resize(1);
+        loop {
+            let has_room = async {
+                drop(places.acquire().await);
+                self.inbox.until_room(was_full).await;
+            };
+            if left.run_until_cancelled(has_room).await.is_none() {
+                return;
+            }
             // Takes begin with one message and then double, so that idle members get their part of a burst.
             tokio::task::yield_now().await;
             let count = places.available_permits().min(place_count - places.available_permits() + 1);
-            let taken = if has_room { self.take(count, &mut join_at).await } else { None };
-            let Some(taken) = taken else {
+            let Some(taken) = self.take(count, &mut join_at).await else {
                 sleep(RETRY_PAUSE).await;
                 continue;
             };
+            was_full = false;
             for TakenMessage { ticket, route, record, .. } in taken {
+                held.lock().insert(ticket);
+                let place = Arc::clone(&places).try_acquire_owned().ok();
+                let lock = Lock { ticket, verdict: Verdict::Release, verdicts: verdicts.clone(), place };
                 // The queue delivers only messages with a valid topic.
-                let Some(delivery) = Delivery::of_record(&self.context.streams, &route.stream, &record) else {
-                    continue;
-                };
-                let mut memory = self.caller.claim_for_deliveries();
-                memory.force(delivery.message.memory_bytes());
-                held.lock().push(ticket);
-                let _ = self.connection.send(Box::new(Locked {
-                    filter: self.filter.clone(),
-                    delivery,
-                    ticket,
-                    verdict: Verdict::Release,
-                    verdicts: verdicts.clone(),
-                    place: Arc::clone(&places).try_acquire_owned().ok(),
-                    _memory: memory,
-                }));
+                let delivery = || delivery_of(&self.context.streams, &route.stream, &record);
+                was_full = was_full || !self.inbox.offer(&self.filter, record_memory_bytes(&record), delivery, lock);
             }
         }
     }
@@ -138,7 +137,7 @@ impl Member {
         if !may_take(&self.caller, &self.filter) {
             return None;
         }
-        let partitions = router.partitions().for_filters(std::slice::from_ref(&self.filter));
+        let partitions = router.partitions().for_filters(std::iter::once(&self.filter));
         let known = broker.mqtt().share(&self.filter);
         let is_complete = known.is_some_and(|queue| partitions.iter().all(|it| queue.streams.contains_key(&it.stream)));
         if !is_complete && Instant::now() >= *join_at {
@@ -152,20 +151,22 @@ impl Member {
         broker.queues().take(&Authorized::internal(UseQueue(queue)), count.try_into().ok()?, TAKE_WAIT).await.ok()
     }
 
-    async fn settle_all(&self, held: &Mutex<Vec<Ticket>>, mut receiver: UnboundedReceiver<Settling>) {
+    async fn settle_all(&self, held: &Held, mut receiver: UnboundedReceiver<Settling>) {
         let mut extend_at = Instant::now() + EXTEND_INTERVAL;
         loop {
             let mut settling = Vec::new();
-            if timeout_at(extend_at, receiver.recv_many(&mut settling, HELD_MAX.into())).await == Ok(0) {
+            if timeout_at(extend_at, receiver.recv_many(&mut settling, SETTLED_AT_ONCE_MAX)).await == Ok(0) {
                 return;
             }
             let mut verdicts = Vec::from_iter(settling.iter().map(|it| (it.ticket, it.verdict.clone())));
-            held.lock().retain(|ticket| verdicts.iter().all(|(settled, _)| settled != ticket));
+            settling.iter().for_each(|it| _ = held.lock().remove(&it.ticket));
             if Instant::now() >= extend_at {
                 verdicts.extend(held.lock().iter().map(|ticket| (*ticket, Verdict::Extend)));
                 extend_at = Instant::now() + EXTEND_INTERVAL;
             }
-            self.settle(verdicts).await;
+            for some in verdicts.chunks(SETTLED_AT_ONCE_MAX) {
+                self.settle(some.to_vec()).await;
+            }
         }
     }
 

@@ -17,7 +17,7 @@ pub const ERROR_BYTES_MAX: usize = 1024;
 pub const SETTLED_OFFSETS_MAX: u64 = 2 * QueueSettings::OPEN_MAX as u64;
 
 /// Names one attempt of one message. It is valid on every server, and is no proof of a right.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket {
     /// The id of the queue.
     pub queue: u64,

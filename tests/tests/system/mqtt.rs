@@ -117,3 +117,11 @@ async fn a_server_that_has_lost_its_cluster_closes_its_connections_and_refuses_n
     assert_eq!(rest(send(CONNECT).await).await, b"\x20\x02\0\x03");
     assert!(matches!(rest(send(CONNECT_5).await).await[..], [0x20, _, 0, 0x88, ..]), "`Server unavailable`");
 }
+
+#[tokio::test]
+async fn the_parts_of_a_session_and_the_retained_message_of_level_25_go_on() {
+    let directory = directory_with("mqtt-v25");
+    let options = options().with_config("streams.retention.max.age: 0").with_config("cursors.stream.partitions: 0");
+    let server = Server::start_with(&directory.path().join("data"), &options).await;
+    check_waiting_and_retained_messages(&server).await;
+}

@@ -17,6 +17,7 @@ const PURE: &[&str] = &[
     "crates/broker/src/rules/",
     "crates/queues/src/",
     "crates/mqtt-state/src/",
+    "crates/mqtt/src/machine",
     "crates/links/src/rules/",
 ];
 const IMPURE_CALLS: &[&str] = &[

@@ -23,7 +23,7 @@ pub struct KickMqttSession {
 }
 
 fn ids_of(key: &PartitionKey) -> (StreamId, PartitionId) {
-    (StreamId::new(key.stream), PartitionId::new(key.partition).unwrap_or_default())
+    (key.stream, key.partition)
 }
 
 impl MqttCalls<'_> {
@@ -43,10 +43,10 @@ impl MqttCalls<'_> {
         }
         let partitions = list.sessions.iter().flat_map(|session| session.positions.keys().map(ids_of)).collect();
         let logs = BTreeMap::from_iter(self.node.ask_committed(partitions).await);
-        let lag_at = |(key, position): (&PartitionKey, &u64)| {
+        let lag_at = |(key, position): (&PartitionKey, &Offset)| {
             let ids @ (stream, partition) = ids_of(key);
             let Some(stream) = self.node.replicas.streams.get_by_id(stream) else { return Some(0) };
-            self.node.lag(stream.name.as_str(), partition, logs.get(&ids)?, Some(Offset::new(*position)))
+            self.node.lag(stream.name.as_str(), partition, logs.get(&ids)?, Some(*position))
         };
         for session in list.sessions.iter_mut().filter(|session| !session.positions.is_empty()) {
             session.lag = session.positions.iter().map(lag_at).sum();

@@ -1,10 +1,12 @@
 //! Opens, saves and closes the session of a connection.
 
+use std::time::Duration;
+
 use liftbridge_auth::Authorized;
 use liftbridge_boxed::boxed;
 use liftbridge_mqtt_state::{
-    CloseSession, ConnectionId, Eviction, MqttAnswer, MqttCall, MqttError, OpenSession, SessionKey, SessionRequest,
-    SessionState, TopicStreams, WillChoice,
+    CloseSession, ConnectionId, Eviction, MqttAnswer, MqttCall, MqttError, OpenSession, SessionChanges, SessionKey,
+    SessionRequest, SessionState, TopicStreams, WillChoice,
 };
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -15,6 +17,17 @@ use crate::mqtt_connections::EVICTION_TIMEOUT;
 
 /// How many other connections with the same client id one CONNECT evicts before it gives up.
 const EVICTIONS_MAX: usize = 8;
+/// How long a CONNECT waits for an earlier connection that still works on its client's last packets.
+const LAST_PACKETS_TIME_MAX: Duration = Duration::from_secs(8);
+
+/// The content of a save.
+#[derive(Clone, Debug)]
+pub enum SessionSave {
+    /// What has changed. This needs [`MqttCalls::has_parts_level`].
+    Changes(SessionChanges),
+    /// All of the session.
+    Whole(Box<SessionState>),
+}
 
 /// A session that a connection has got.
 #[derive(Debug)]
@@ -91,7 +104,9 @@ impl MqttCalls<'_> {
 
     /// If the server of the connection does not hear this, it finds out with its next save or round of upkeep.
     pub(super) async fn evict(self, connection: ConnectionId, reason: Eviction) {
-        let _ = timeout(EVICTION_TIMEOUT, self.ask_once(MqttCall::Evict(connection, reason))).await;
+        let began = Instant::now();
+        let ask = || timeout(EVICTION_TIMEOUT, self.ask_once(MqttCall::Evict(connection.clone(), reason)));
+        while matches!(ask().await, Ok(Ok(MqttAnswer::Held(_)))) && began.elapsed() < LAST_PACKETS_TIME_MAX {}
     }
 }
 
@@ -128,9 +143,14 @@ impl HeldSession {
     }
 
     /// Stores the state. Of several saves, the one that was made last counts, in whichever order they run.
-    pub fn save(&mut self, state: SessionState) -> impl Future<Output = Result<(), MqttError>> + Send + use<> {
+    pub fn save(&mut self, save: SessionSave) -> impl Future<Output = Result<(), MqttError>> + Send + use<> {
         self.save_count += 1;
-        let request = SessionRequest::Save { connection: self.connection.clone(), sequence: self.save_count, state };
+        let connection = self.connection.clone();
+        let sequence = self.save_count;
+        let request = match save {
+            SessionSave::Changes(changes) => SessionRequest::SaveChanges { connection, sequence, changes },
+            SessionSave::Whole(state) => SessionRequest::Save { connection, sequence, state: *state },
+        };
         let broker = self.broker.clone();
         let partition = self.partition;
         async move { broker.mqtt().ask_sessions(partition, request).await.map(drop) }
@@ -138,9 +158,17 @@ impl HeldSession {
 
     /// Stores the last state. It tries for as long as the server runs, because a lost DISCONNECT would cause a will.
     #[boxed]
-    pub async fn close(self, state: SessionState, expiry_seconds: u32, will: WillChoice) {
-        let close = CloseSession { connection: self.connection.clone(), state, expiry_seconds, will };
-        let close = || self.broker.mqtt().ask_sessions(self.partition, SessionRequest::Close(close.clone()));
+    pub async fn close(self, save: SessionSave, expiry_seconds: u32, will: WillChoice) {
+        let connection = self.connection.clone();
+        let request = match save {
+            SessionSave::Changes(save) => {
+                SessionRequest::CloseWithChanges(CloseSession { connection, save, expiry_seconds, will })
+            }
+            SessionSave::Whole(state) => {
+                SessionRequest::Close(CloseSession { connection, save: *state, expiry_seconds, will })
+            }
+        };
+        let close = || self.broker.mqtt().ask_sessions(self.partition, request.clone());
         while matches!(close().await, Err(MqttError::Unavailable(_))) && self.broker.node.member.lifecycle.is_running()
         {
         }

@@ -7,13 +7,15 @@ use futures_util::future::{BoxFuture, try_join_all};
 use liftbridge_coordinator::{CoordinatorError, Shard};
 use liftbridge_metadata_raft::MQTT_LEVEL;
 use liftbridge_mqtt_state::{
-    ConnectionId, MqttAnswer, MqttCall, MqttError, RetainedRequest, ServerRun, SessionKey, SessionRequest, Sessions,
+    ConnectionId, MqttAnswer, MqttCall, MqttError, Retained, RetainedRequest, ServerRun, SessionFormat, SessionKey,
+    SessionRequest, Sessions,
 };
 use liftbridge_types::internal_streams::{InternalStream, MQTT_RETAINED, MQTT_SESSIONS};
 use liftbridge_types::{BrokerId, PartitionId};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::broker::MqttCalls;
+use crate::mqtt_connections::EVICTION_ANSWER_TIME;
 use crate::own_streams::NoTable;
 use crate::streams::definition_of;
 
@@ -21,6 +23,9 @@ use crate::streams::definition_of;
 const RETRY_TIME: Duration = Duration::from_secs(10);
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// For how long one call waits for the fate of retained messages. That usually takes one commit.
+const FATE_TIME: Duration = Duration::from_secs(2);
+const FATE_PAUSE_MIN: Duration = Duration::from_millis(1);
 
 /// Repeats a call while it fails for a reason that passes.
 pub(super) async fn with_retries<T, F: Future<Output = Result<T, MqttError>>>(call: impl Fn() -> F) -> F::Output {
@@ -97,7 +102,12 @@ impl<'a> MqttCalls<'a> {
                     return Err(MqttError::unavailable("the cluster counts the client's server as dead"));
                 }
                 let partition = PartitionId::new(partition).ok_or(MqttError::NotFound)?;
-                let answer = async { self.sessions_here(partition).await?.with(|it| it.handle(*request)).await };
+                let format = if self.has_parts_level() { SessionFormat::Parts } else { SessionFormat::Whole };
+                let handle = |sessions: &mut Sessions| {
+                    sessions.set_format(format);
+                    sessions.handle(*request)
+                };
+                let answer = async { self.sessions_here(partition).await?.with(handle).await };
                 answer.await.map_err(|error| unavailable(MQTT_SESSIONS, &error))?
             }
             MqttCall::Retained(request) => self.answer_retained(*request).await,
@@ -108,8 +118,9 @@ impl<'a> MqttCalls<'a> {
             MqttCall::Evict(connection, reason) => {
                 if connection.server == self.this_server()
                     && let Some(eviction) = self.node.mqtt_connections.evict(connection.number, reason)
+                    && timeout(EVICTION_ANSWER_TIME, eviction.closed()).await.is_err()
                 {
-                    eviction.closed().await;
+                    return Ok(MqttAnswer::Held(connection));
                 }
                 Ok(MqttAnswer::Done)
             }
@@ -117,10 +128,24 @@ impl<'a> MqttCalls<'a> {
     }
 
     async fn answer_retained(self, request: RetainedRequest) -> Result<MqttAnswer, MqttError> {
+        let failed = |error| unavailable(MQTT_RETAINED, &error);
+        let shard = self.retained_here().await.map_err(failed)?;
+        if let RetainedRequest::ReadAt(read) = &request {
+            let began = Instant::now();
+            let (turn, _) = shard.apply(|retained| retained.turn_to_read()).await.map_err(failed)?;
+            while shard.apply(|retained| retained.must_wait(read, turn)).await.map_err(failed)?.0 {
+                if began.elapsed() > FATE_TIME {
+                    return Err(MqttError::unavailable("it is not known yet whether a retained message is stored"));
+                }
+                sleep((began.elapsed() / 4).max(FATE_PAUSE_MIN)).await;
+            }
+        }
+        shard.with(|retained| retained.handle(request)).await.map_err(failed)?
+    }
+
+    pub(super) async fn retained_here(self) -> Result<Arc<Shard<Retained>>, CoordinatorError> {
         let runtime = &self.node.coordinators.mqtt_retained;
-        let shard = self.broker.own_streams().kept(runtime, MQTT_RETAINED, PartitionId::default());
-        let answer = async { shard.await?.with(|it| it.handle(request)).await };
-        answer.await.map_err(|error| unavailable(MQTT_RETAINED, &error))?
+        self.broker.own_streams().kept(runtime, MQTT_RETAINED, PartitionId::default()).await
     }
 
     /// It is boxed because the answer to one call makes this one.

@@ -7,18 +7,15 @@ use bytes::Bytes;
 use liftbridge_auth::Authorized;
 use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{CreateStream, LogIndex, ReplicaCount};
-use liftbridge_mqtt_state::{
-    ConnectionId, Filter, MqttAnswer, MqttCall, MqttError, PartitionKey, RetainedPage, RetainedRequest, RoutedMessage,
-    TopicStreams,
-};
+use liftbridge_mqtt_state::{MqttError, PartitionKey, TopicStreams};
 use liftbridge_partition::{Classified, ErrorKind, Publish, PublishError};
 use liftbridge_types::internal_streams::{MQTT_RETAINED, MQTT_SESSIONS};
 use liftbridge_types::{
-    AckPolicy, Message, SettingOverrides, StreamId, StreamName, Subject, SyncPolicy, Timestamp, TopicConfigs,
+    AckPolicy, LeaderEpoch, Message, PartitionId, SettingOverrides, StreamId, StreamName, Subject, SyncPolicy,
+    Timestamp, TopicConfigs,
 };
 use thiserror::Error;
 
-use super::tables::{with_retries, wrong_answer};
 use crate::broker::MqttCalls;
 use crate::changes::REPLICAS_DEFAULT;
 use crate::own_streams::make_own_stream;
@@ -55,7 +52,7 @@ pub enum MessageSource {
 /// The partition that gets a message.
 struct Destination {
     stream: Arc<LocalStream>,
-    partition: u32,
+    partition: PartitionId,
 }
 
 /// Why a message for a topic is not stored.
@@ -124,9 +121,9 @@ impl MqttCalls<'_> {
     }
 
     /// The leader epoch of a partition, as far as this server knows.
-    pub fn leader_epoch(self, key: PartitionKey) -> Option<u64> {
-        let stream = self.node.replicas.streams.get_by_id(StreamId::new(key.stream))?;
-        Some(stream.partitions.get(key.partition as usize)?.leader_epoch().get())
+    pub fn leader_epoch(self, key: PartitionKey) -> Option<LeaderEpoch> {
+        let stream = self.node.replicas.streams.get_by_id(key.stream)?;
+        Some(stream.partitions.get(key.partition.get() as usize)?.leader_epoch())
     }
 
     pub(super) async fn make_default_stream(self, streams: &TopicStreams) -> Result<(), MqttError> {
@@ -161,13 +158,14 @@ impl MqttCalls<'_> {
     /// The partition for new messages of a topic. The topic chooses it, as a key does in every client.
     pub fn partition_of(self, streams: &TopicStreams, topic: &str) -> Option<PartitionKey> {
         let Destination { stream, partition } = self.destination_of(streams, topic)?;
-        Some(PartitionKey { stream: stream.id.get(), partition })
+        Some(PartitionKey { stream: stream.id, partition })
     }
 
     fn destination_of(self, streams: &TopicStreams, topic: &str) -> Option<Destination> {
-        let stream = streams.find(topic, |name| self.node.replicas.streams.get(name))?;
+        let is_usable = |name: &str| !streams.is_for_sparkplug(name) || self.has_parts_level();
+        let stream = streams.find(topic, |name| self.node.replicas.streams.get(name).filter(|_| is_usable(name)))?;
         let partition_count = u32::try_from(stream.partitions.len()).ok()?;
-        let partition = crc32fast::hash(topic.as_bytes()).checked_rem(partition_count)?;
+        let partition = PartitionId::new(crc32fast::hash(topic.as_bytes()).checked_rem(partition_count)?)?;
         Some(Destination { stream, partition })
     }
 
@@ -180,73 +178,41 @@ impl MqttCalls<'_> {
         message: Message,
     ) -> Publish {
         let earlier = earlier.and_then(|key| {
-            let stream = self.node.replicas.streams.get_by_id(StreamId::new(key.stream))?;
+            let stream = self.node.replicas.streams.get_by_id(key.stream)?;
             Some(Destination { stream, partition: key.partition })
         });
         match earlier.or_else(|| self.destination_of(streams, topic)) {
             Some(Destination { stream, partition }) => {
-                Publish::new(stream.name.as_str().into(), partition.cast_signed(), message, AckPolicy::All)
+                Publish::new(stream.name.as_str().into(), partition.to_wire(), message, AckPolicy::All)
             }
             None => Publish::new(streams.default.as_str().into(), 0, message, AckPolicy::All),
         }
     }
 
-    /// Checks a will or a retained message, which gets into a table before its stream sees it.
+    /// Checks a will, which gets into a table before its stream sees it.
     ///
     /// # Errors
     /// When the stream would refuse its content, or the tables would not protect it as the stream does.
     #[boxed]
     pub async fn check_for_table(self, request: &Authorized<Publish>) -> Result<(), TopicError> {
-        let streams = &self.node.replicas.streams;
-        let Some(stream) = streams.get(&request.request().stream) else { return Ok(()) };
-        stream.policy.check_message(&request.request().message)?;
-        let is_plain = |name: &&str| streams.get(name).is_some_and(|table| !table.settings.encryption);
+        let Some(stream) = self.node.replicas.streams.get(&request.request().stream) else { return Ok(()) };
+        self.check_fits_tables(&stream, request.request())?;
+        let mut checker = SchemaChecker::of(self.broker, &stream, request.owner());
+        SchemaChecker::check(checker.as_mut(), request.request().clone(), None).await?;
+        Ok(())
+    }
+
+    pub(super) fn check_fits_tables(self, stream: &LocalStream, publish: &Publish) -> Result<(), TopicError> {
+        stream.policy.check_message(&publish.message)?;
+        let is_plain =
+            |name: &&str| self.node.replicas.streams.get(name).is_some_and(|table| !table.settings.encryption);
         if stream.settings.encryption
             && let Some(table) = [MQTT_RETAINED.name, MQTT_SESSIONS.name].into_iter().find(is_plain)
         {
             let text = format!("the topic's stream is encrypted and `{table}` is not: set `streams.encryption`");
             return Err(MqttError::Refused(text).into());
         }
-        let mut checker = SchemaChecker::of(self.broker, &stream, request.owner());
-        SchemaChecker::check(checker.as_mut(), request.request().clone(), None).await?;
         Ok(())
-    }
-
-    /// Makes a message the retained one of its topic. Call it before the message is published: a new subscriber may
-    /// then get it twice, but in the other order it could keep the old one.
-    ///
-    /// # Errors
-    /// See [`TopicError`].
-    #[boxed]
-    pub async fn retain(
-        self,
-        request: &Authorized<Publish>,
-        connection: &ConnectionId,
-        message: RoutedMessage,
-    ) -> Result<(), TopicError> {
-        let publish = request.request();
-        self.broker.publishing().asked_target(&publish.stream, publish.partition)?.admits_message(publish)?;
-        self.check_for_table(request).await?;
-        let call = MqttCall::Retain(connection.clone(), Box::new(message));
-        with_retries(|| self.ask_once(call.clone())).await?;
-        Ok(())
-    }
-
-    /// Some retained messages whose topics sort after this one. The caller checks the right to each.
-    ///
-    /// # Errors
-    /// When the table has no leader.
-    #[boxed]
-    pub async fn retained(
-        self,
-        _client: &Authorized<()>,
-        filter: Filter,
-        after: String,
-    ) -> Result<RetainedPage, MqttError> {
-        match self.ask_retained(RetainedRequest::Read { filter, after }).await? {
-            MqttAnswer::Retained(page) => Ok(page),
-            _ => Err(wrong_answer()),
-        }
     }
 
     /// Gives NATS subscribers the payload of a committed message.

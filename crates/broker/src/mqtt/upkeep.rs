@@ -16,6 +16,8 @@ use liftbridge_types::internal_streams::MQTT_SESSIONS;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+use super::retaining::report_candidates;
+use super::searching::search_candidates;
 use super::topics::TopicError;
 use crate::broker::{Broker, MqttCalls};
 use crate::node::Node;
@@ -23,8 +25,8 @@ use crate::node::Node;
 const TICK: Duration = Duration::from_millis(500);
 /// The ticks between two comparisons of the connections with their sessions.
 const COMPARISON_TICKS: u64 = 10;
-/// How often a partition of `__mqtt` looks for wills, and how many it publishes at a time.
-const WILL_TICK: Duration = Duration::from_millis(100);
+/// How often a table looks for work, and how many wills a partition of `__mqtt` publishes at a time.
+const SHARED_TICK: Duration = Duration::from_millis(100);
 const WILLS_AT_ONCE_MAX: usize = 1024;
 const WILLS_REFUSED: &str = "liftbridge_mqtt_wills_refused_total";
 
@@ -32,10 +34,12 @@ const WILLS_REFUSED: &str = "liftbridge_mqtt_wills_refused_total";
 pub(crate) async fn maintain_sessions(node: Weak<Node>) {
     metrics::describe_counter!(WILLS_REFUSED, "Wills of MQTT's clients that their stream or a table has refused.");
     let mut comparing = JoinSet::new();
+    let mut reporting = JoinSet::new();
     let began = Instant::now();
     // Otherwise the first tick would hide a pause before it.
-    if let Some(node) = node.upgrade() {
-        node.mqtt_connections.pauses.write().on_tick(began);
+    if let Some(running) = node.upgrade() {
+        running.mqtt_connections.pauses.write().on_tick(began);
+        reporting.spawn(report_candidates(Weak::clone(&node), Arc::clone(&running.mqtt_connections.candidates)));
     }
     for tick in 1.. {
         let Some(broker) = Node::after(&node, TICK).await.map(Broker::of) else { return };
@@ -53,6 +57,10 @@ pub(crate) async fn maintain_sessions(node: Weak<Node>) {
                 broker.node.coordinators.mqtt_sessions.run_beside(partition, &shard, task);
             }
         }
+        if let Ok(shard) = broker.mqtt().retained_here().await {
+            let task = || search_candidates(Weak::clone(&node), Arc::clone(&shard), began);
+            broker.node.coordinators.mqtt_retained.run_beside(PartitionId::default(), &shard, task);
+        }
         comparing.try_join_next();
         if tick % COMPARISON_TICKS == 0 && comparing.is_empty() {
             comparing.spawn(async move { broker.mqtt().compare_all().await });
@@ -64,7 +72,7 @@ pub(crate) async fn maintain_sessions(node: Weak<Node>) {
 async fn publish_wills(node: Weak<Node>, shard: Arc<Shard<Sessions>>, ticks_began: Instant) {
     let mut begun = BTreeSet::new();
     let mut publishing = JoinSet::new();
-    while let Some(broker) = Node::after(&node, until_will_tick(ticks_began)).await.map(Broker::of) {
+    while let Some(broker) = Node::after(&node, until_shared_tick(ticks_began)).await.map(Broker::of) {
         while let Some(Ok(connection)) = publishing.try_join_next() {
             begun.remove(&connection);
         }
@@ -81,10 +89,10 @@ async fn publish_wills(node: Weak<Node>, shard: Arc<Shard<Sessions>>, ticks_bega
     }
 }
 
-/// All partitions look for wills at the same moments, so that an idle server wakes up once for all of them.
-fn until_will_tick(ticks_began: Instant) -> Duration {
-    let since_tick = Duration::from_nanos_u128(ticks_began.elapsed().as_nanos() % WILL_TICK.as_nanos());
-    WILL_TICK.saturating_sub(since_tick)
+/// All tables look for work at the same moments, so that an idle server wakes up once for all of them.
+pub(super) fn until_shared_tick(ticks_began: Instant) -> Duration {
+    let since_tick = Duration::from_nanos_u128(ticks_began.elapsed().as_nanos() % SHARED_TICK.as_nanos());
+    SHARED_TICK.saturating_sub(since_tick)
 }
 
 /// An operator makes a stream read-only for a while. A mirror, which has another error, stays so.
@@ -138,13 +146,20 @@ impl MqttCalls<'_> {
         // The listener has checked the client's right at its CONNECT.
         let request = Authorized::internal(self.route(streams, &message.topic, None, stored));
         // Present subscribers get the will even if the table has no room for it.
-        let retained = if message.retain { self.retain(&request, connection, will.clone()).await } else { Ok(()) };
-        if retained.as_ref().is_err_and(is_transient) {
-            return retained;
+        let mut prepared = match message.retain {
+            true => self.prepare_retained(&request, connection, will.clone()).await,
+            false => Ok(None),
+        };
+        match &mut prepared {
+            Err(error) if is_transient(error) => return prepared.map(drop),
+            Ok(Some(candidate)) => candidate.on_appending(),
+            _ => {}
         }
         let (reply, outcome) = PublishReply::one();
         self.broker.publishing().publish(request, reply).await;
-        let acked = outcome.await.unwrap_or(Err(PublishError::Closed))?;
+        let outcome = outcome.await.unwrap_or(Err(PublishError::Closed));
+        let retained = prepared.map(|candidate| candidate.into_iter().for_each(|it| it.on_outcome(&outcome)));
+        let acked = outcome?;
         if let Some(subject) = subject_of(&message.topic).ok().filter(|_| acked.duplicate.is_none()) {
             self.announce(&subject, message.payload.clone());
         }
@@ -187,8 +202,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_partition_that_begins_late_joins_the_ticks_of_the_others() {
         let began = Instant::now();
-        assert_eq!(until_will_tick(began), WILL_TICK);
-        tokio::time::advance(WILL_TICK * 3 + WILL_TICK / 4).await;
-        assert_eq!(until_will_tick(began), WILL_TICK * 3 / 4);
+        assert_eq!(until_shared_tick(began), SHARED_TICK);
+        tokio::time::advance(SHARED_TICK * 3 + SHARED_TICK / 4).await;
+        assert_eq!(until_shared_tick(began), SHARED_TICK * 3 / 4);
     }
 }

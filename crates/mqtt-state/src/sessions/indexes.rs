@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use liftbridge_coordinator::Millis;
 
-use super::stored_session::StoredSession;
+use super::entry::SessionEntry;
 use crate::filter::Filter;
 use crate::message::SessionKey;
 use crate::session::{ConnectionId, ServerRun};
@@ -20,7 +20,7 @@ pub(super) struct Indexes {
 }
 
 impl Indexes {
-    pub(super) fn add(&mut self, session: &StoredSession) {
+    pub(super) fn add(&mut self, session: &SessionEntry) {
         let key = session.opened.key.clone();
         if let Some(ConnectionId { server, number }) = session.connection() {
             self.connected.entry(server.clone()).or_default().insert(*number, key);
@@ -29,10 +29,12 @@ impl Indexes {
         } else if let Some(time) = session.expires_at() {
             self.expiries.insert((time, key));
         }
-        shared_filters(session).for_each(|filter| *self.member_counts.entry(filter.clone()).or_default() += 1);
+        for filter in session.shared_filters() {
+            *self.member_counts.entry(filter.clone()).or_default() += 1;
+        }
     }
 
-    pub(super) fn remove(&mut self, session: &StoredSession) {
+    pub(super) fn remove(&mut self, session: &SessionEntry) {
         if let Some(ConnectionId { server, number }) = session.connection() {
             self.connected.get_mut(server).and_then(|connections| connections.remove(number));
             self.connected.retain(|_, connections| !connections.is_empty());
@@ -41,7 +43,7 @@ impl Indexes {
         } else if let Some(time) = session.expires_at() {
             self.expiries.remove(&(time, session.opened.key.clone()));
         }
-        for filter in shared_filters(session) {
+        for filter in session.shared_filters() {
             match self.member_counts.get_mut(filter) {
                 Some(count) if *count > 1 => *count -= 1,
                 _ => _ = self.member_counts.remove(filter),
@@ -56,8 +58,4 @@ impl Indexes {
     pub(super) fn connections_of(&self, server: &ServerRun) -> impl Iterator<Item = u64> {
         self.connected.get(server).into_iter().flat_map(BTreeMap::keys).copied()
     }
-}
-
-fn shared_filters(session: &StoredSession) -> impl Iterator<Item = &Filter> {
-    session.state.subscriptions.iter().map(|subscription| &subscription.filter).filter(|filter| filter.is_shared())
 }

@@ -4,14 +4,16 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use liftbridge_broker::Fetched;
-use liftbridge_mqtt_state::Filter;
-use liftbridge_types::LeaderEpoch;
+use liftbridge_mqtt_state::EpochOffset;
+use liftbridge_types::Offset;
 
-use super::log_ends::{LEADER_CHANGES, LogEnds, Seen};
+use super::log_ends::{LEADER_CHANGES, LogEnds};
 use super::mailbox::MAILBOX_BYTES_MAX;
+use super::routes::Cover;
 use super::tail::Tail;
 use super::topic_index::{BlockBuilder, Query, Step};
-use super::topic_partition::LoggedMessage;
+use super::topic_partition::Unreadable;
+use crate::message::LoggedMessage;
 use crate::metrics::CATCH_UP_RECORDS;
 
 const READ_RECORDS_MAX: u32 = 4096;
@@ -23,17 +25,17 @@ const SCANS_IN_A_ROW_MAX: usize = 16;
 pub(super) struct Found {
     pub(super) messages: Vec<Arc<LoggedMessage>>,
     /// The next position.
-    pub(super) next: u64,
+    pub(super) next: Offset,
     /// The offsets that were removed, and may have had something for the session.
     pub(super) missed: u64,
 }
 
 /// A session that is behind in one partition.
-pub(super) struct Behind {
-    pub(super) position: u64,
-    pub(super) seen: Option<Seen>,
+pub(super) struct CatchUp {
+    pub(super) position: Offset,
+    pub(super) seen: Option<EpochOffset>,
     pub(super) is_from_backup: bool,
-    pub(super) filters: Arc<[Filter]>,
+    pub(super) cover: Arc<Cover>,
 }
 
 #[derive(Debug)]
@@ -43,8 +45,7 @@ pub(super) enum Outcome {
     NewLeader(LogEnds),
 }
 
-/// The error says why the session waits.
-pub(super) async fn catch_up(tail: Arc<Tail>, session: Behind) -> Result<Outcome, String> {
+pub(super) async fn catch_up(tail: Arc<Tail>, session: CatchUp) -> Result<Outcome, Unreadable> {
     let trouble = |error| tail.partition.trouble(error);
     let Some(start) = tail.start.get() else {
         return Err(tail
@@ -63,16 +64,16 @@ pub(super) async fn catch_up(tail: Arc<Tail>, session: Behind) -> Result<Outcome
         }
         Ordering::Greater => return Err(leader_changes(&tail)),
     }
-    if session.position == 0 && !session.is_from_backup {
+    if session.position == Offset::ZERO && !session.is_from_backup {
         let next = *tail.restored_end.get_or_try_init(|| tail.partition.restored_end()).await.map_err(trouble)?;
-        if next > 0 {
+        if next > Offset::ZERO {
             return Ok(Outcome::Found(Found { next, ..Found::default() }));
         }
     }
-    search(&tail, session.position, &session.filters).await.map(Outcome::Found)
+    search(&tail, session.position, &session.cover).await.map(Outcome::Found)
 }
 
-fn leader_changes(tail: &Tail) -> String {
+fn leader_changes(tail: &Tail) -> Unreadable {
     // An earlier leader may answer for a while. This server's metadata says when another tail would do better.
     if tail.partition.broker.mqtt().leader_epoch(tail.partition.key) > tail.epoch() {
         tail.outdated.notify_one();
@@ -80,8 +81,8 @@ fn leader_changes(tail: &Tail) -> String {
     tail.partition.trouble(LEADER_CHANGES)
 }
 
-async fn search(tail: &Tail, position: u64, filters: &[Filter]) -> Result<Found, String> {
-    let query = Query::new(filters);
+async fn search(tail: &Tail, position: Offset, cover: &Cover) -> Result<Found, Unreadable> {
+    let query = Query::new(cover.filters());
     let step_at = |position| tail.index.read().step_at(position, &query);
     let is_scan = |step| matches!(step, Step::Scan(_));
     let mut step = step_at(position);
@@ -91,14 +92,14 @@ async fn search(tail: &Tail, position: u64, filters: &[Filter]) -> Result<Found,
         step = step_at(position);
         turn = is_scan(step).then_some(permit);
     }
-    let mut found = take_step(tail, position, step, filters).await?;
+    let mut found = take_step(tail, position, step, cover).await?;
     for _ in 1..SCANS_IN_A_ROW_MAX {
         let has_only_moved = found.next > position && found.messages.is_empty() && found.missed == 0;
         if turn.is_none() || !has_only_moved || Some(found.next) >= tail.next() {
             break;
         }
         // The session meets a failure again in its next step.
-        match take_step(tail, found.next, step_at(found.next), filters).await {
+        match take_step(tail, found.next, step_at(found.next), cover).await {
             Ok(further) if further.next > found.next => found = further,
             _ => break,
         }
@@ -106,21 +107,21 @@ async fn search(tail: &Tail, position: u64, filters: &[Filter]) -> Result<Found,
     Ok(found)
 }
 
-async fn take_step(tail: &Tail, position: u64, step: Step, filters: &[Filter]) -> Result<Found, String> {
+async fn take_step(tail: &Tail, position: Offset, step: Step, cover: &Cover) -> Result<Found, Unreadable> {
     let end = match step {
         Step::Skip(next) => return Ok(Found { next, ..Found::default() }),
         Step::Read(end) | Step::Scan(end) => end,
     };
     let _read = tail.reads.acquire().await;
-    let count = u32::try_from(end - position).unwrap_or(u32::MAX).min(READ_RECORDS_MAX);
+    let count = u32::try_from(end.since(position)).unwrap_or(u32::MAX).min(READ_RECORDS_MAX);
     let fetched = tail.partition.read_for_session(position, count).await?;
     metrics::counter!(CATCH_UP_RECORDS).increment(fetched.records.len() as u64);
-    if fetched.leader_epoch.map(LeaderEpoch::get) != tail.epoch() {
+    if fetched.leader_epoch != tail.epoch() {
         return Err(leader_changes(tail));
     }
-    if fetched.start.get() != position {
-        let next = fetched.start.get().min(end);
-        return Ok(Found { messages: Vec::new(), next, missed: next.saturating_sub(position) });
+    if fetched.start != position {
+        let next = fetched.start.min(end);
+        return Ok(Found { messages: Vec::new(), next, missed: next.since(position) });
     }
     if fetched.next == fetched.start && fetched.next < fetched.high_watermark {
         return Err(tail.partition.trouble("its messages have not come from the archive yet"));
@@ -128,9 +129,9 @@ async fn take_step(tail: &Tail, position: u64, step: Step, filters: &[Filter]) -
     if matches!(step, Step::Scan(_)) {
         add_to_index(tail, &fetched);
     }
-    let mut found = Found { next: fetched.next.get(), ..Found::default() };
+    let mut found = Found { next: fetched.next, ..Found::default() };
     let mut bytes = 0;
-    for message in fetched.records.iter().filter_map(|record| tail.partition.message_for(filters, record)) {
+    for message in fetched.records.iter().filter_map(|record| tail.partition.message_for(cover, record)) {
         if bytes >= MAILBOX_BYTES_MAX {
             found.next = message.place.offset;
             break;
@@ -142,11 +143,11 @@ async fn take_step(tail: &Tail, position: u64, step: Step, filters: &[Filter]) -
 }
 
 fn add_to_index(tail: &Tail, fetched: &Fetched) {
-    let mut blocks = BlockBuilder::new(fetched.start.get());
+    let mut blocks = BlockBuilder::new(fetched.start);
     for record in &fetched.records {
-        if let Some(block) = blocks.push(record.offset.get(), tail.partition.topic_of(record).as_deref()) {
+        if let Some(block) = blocks.push(record.offset, tail.partition.topic_of(record).as_deref()) {
             tail.add_to_index(block);
         }
     }
-    tail.add_to_index(blocks.finish(fetched.next.get()));
+    tail.add_to_index(blocks.finish(fetched.next));
 }

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use liftbridge_mqtt_state::{LogPlace, PartitionKey};
+use liftbridge_mqtt_state::{PartitionKey, PartitionOffset};
 use liftbridge_pool::Claim;
 use liftbridge_subject_tree::{ListIndex, TreeEntry};
+use liftbridge_types::Offset;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::topic_partition::LoggedMessage;
+use crate::message::LoggedMessage;
 
 pub(super) const MAILBOX_BYTES_MAX: usize = 1024 * 1024;
 /// Memory is claimed in such steps, so that most messages take no lock that connections share.
@@ -21,19 +22,19 @@ pub(super) struct TailId(pub(super) u64);
 
 /// Each matching message before the offset is in the mailbox, or was taken from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cursor {
+pub(super) enum ReadPosition {
     /// This tail brings the later ones. So the same holds for all that it has passed.
-    AtTail(u64, TailId),
+    AtTail(Offset, TailId),
     /// The session has to read the later ones by itself.
-    Behind(u64),
+    CatchingUp(Offset),
 }
 
-impl Cursor {
+impl ReadPosition {
     /// The offset before which it has all matching messages, if its tail has `passed` that far.
-    pub(super) fn searched_end(self, passed: Option<u64>) -> u64 {
+    pub(super) fn searched_end(self, passed: Option<Offset>) -> Offset {
         match self {
-            Self::AtTail(next, _) => next.max(passed.unwrap_or(0)),
-            Self::Behind(next) => next,
+            Self::AtTail(next, _) => next.max(passed.unwrap_or_default()),
+            Self::CatchingUp(next) => next,
         }
     }
 }
@@ -47,7 +48,7 @@ pub(super) struct Mailbox {
 
 #[derive(Debug)]
 pub(super) struct Contents {
-    pub(super) cursors: BTreeMap<PartitionKey, Cursor>,
+    pub(super) positions: BTreeMap<PartitionKey, ReadPosition>,
     pub(super) messages: VecDeque<Arc<LoggedMessage>>,
     bytes: usize,
     claim: Claim,
@@ -68,20 +69,20 @@ impl TreeEntry for Route {
 
 impl Mailbox {
     pub(super) fn new(claim: Claim) -> Self {
-        let contents = Contents { cursors: BTreeMap::new(), messages: VecDeque::new(), bytes: 0, claim };
+        let contents = Contents { positions: BTreeMap::new(), messages: VecDeque::new(), bytes: 0, claim };
         Self { contents: Mutex::new(contents), filled: Notify::new() }
     }
 
     pub(super) fn is_at_tail(&self, partition: PartitionKey) -> bool {
-        matches!(self.contents.lock().cursors.get(&partition), Some(Cursor::AtTail(..)))
+        matches!(self.contents.lock().positions.get(&partition), Some(ReadPosition::AtTail(..)))
     }
 
     /// Takes a message from the tail, once however many filters match. Returns `false` if the session is behind.
     pub(super) fn offer(&self, tail: TailId, message: &Arc<LoggedMessage>) -> bool {
         let place = message.place;
         let mut contents = self.contents.lock();
-        let next = match contents.cursors.get(&place.partition) {
-            Some(&Cursor::AtTail(next, joined)) if joined == tail => next,
+        let next = match contents.positions.get(&place.partition) {
+            Some(&ReadPosition::AtTail(next, joined)) if joined == tail => next,
             _ => return false,
         };
         if place.offset < next {
@@ -91,8 +92,12 @@ impl Mailbox {
             self.filled.notify_one();
         }
         let has_room = contents.push(message);
-        let cursor = if has_room { Cursor::AtTail(place.offset + 1, tail) } else { Cursor::Behind(place.offset) };
-        contents.cursors.insert(place.partition, cursor);
+        let position = if has_room {
+            ReadPosition::AtTail(place.offset.next(), tail)
+        } else {
+            ReadPosition::CatchingUp(place.offset)
+        };
+        contents.positions.insert(place.partition, position);
         has_room
     }
 }
@@ -113,7 +118,7 @@ impl Contents {
     }
 
     /// Drops the messages of a partition from this offset on.
-    pub(super) fn cut_at(&mut self, end: LogPlace) {
+    pub(super) fn cut_at(&mut self, end: PartitionOffset) {
         self.messages.retain(|it| it.place.partition != end.partition || it.place.offset < end.offset);
         self.bytes = self.messages.iter().map(|it| it.memory_bytes).sum();
         self.claim.force(self.bytes.next_multiple_of(CLAIM_STEP_BYTES));

@@ -6,16 +6,17 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use liftbridge_broker::{Broker, MessageSource};
-use liftbridge_mqtt_state::{Filter, LogPlace, PartitionKey, TopicStreams};
-use liftbridge_types::LeaderEpoch;
+use liftbridge_mqtt_state::{EpochOffset, Filter, PartitionKey, PartitionOffset, TopicStreams};
+use liftbridge_types::{LeaderEpoch, PartitionId, StreamId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::log_ends::{LEADER_CHANGES, Seen};
+use super::log_ends::LEADER_CHANGES;
 use super::tail::{Subscribers, Tail};
-use super::topic_partition::{LoggedMessage, TopicPartition};
+use super::topic_partition::{TopicPartition, Unreadable};
+use crate::message::LoggedMessage;
 
 /// Changes of the metadata within this time cost one look at all streams.
 const METADATA_PAUSE: Duration = Duration::from_millis(20);
@@ -26,18 +27,25 @@ pub(crate) struct Partitions {
     version: u64,
     by_key: BTreeMap<PartitionKey, Arc<TopicPartition>>,
     /// Also those that are being restored. They are not read before their sessions have their positions back.
-    stream_ids: BTreeSet<u64>,
+    stream_ids: BTreeSet<StreamId>,
 }
 
 impl Partitions {
-    pub(crate) fn for_filters(&self, filters: &[Filter]) -> Vec<Arc<TopicPartition>> {
-        let can_match = |partition: &&Arc<TopicPartition>| filters.iter().any(|filter| partition.can_match(filter));
+    pub(crate) fn for_filters<'a>(
+        &self,
+        filters: impl Iterator<Item = &'a Filter> + Clone,
+    ) -> Vec<Arc<TopicPartition>> {
+        let mut by_stream = BTreeMap::new();
+        let can_match = |partition: &&Arc<TopicPartition>| {
+            let any_filter = || filters.clone().any(|filter| partition.can_match(filter));
+            *by_stream.entry(partition.key.stream).or_insert_with(any_filter)
+        };
         self.by_key.values().filter(can_match).cloned().collect()
     }
 
     /// Whether a partition that another server has named may be unknown only because this server's metadata is older.
     pub(super) fn may_come(&self, key: PartitionKey) -> bool {
-        !self.by_key.contains_key(&key) && (self.stream_ids.contains(&key.stream) || key.stream > self.version)
+        !self.by_key.contains_key(&key) && (self.stream_ids.contains(&key.stream) || key.stream.get() > self.version)
     }
 }
 
@@ -75,10 +83,10 @@ impl Router {
         if version != known.version {
             let mut by_key = BTreeMap::new();
             let streams = self.broker.mqtt().streams(&self.streams);
-            let stream_ids = streams.iter().map(|stream| stream.id.get()).collect();
+            let stream_ids = streams.iter().map(|stream| stream.id).collect();
             for stream in streams.iter().filter(|stream| stream.source != MessageSource::Restore) {
-                for partition in 0..stream.partition_count {
-                    let key = PartitionKey { stream: stream.id.get(), partition };
+                for partition in (0..stream.partition_count).filter_map(PartitionId::new) {
+                    let key = PartitionKey { stream: stream.id, partition };
                     let partition = TopicPartition {
                         broker: self.broker.clone(),
                         streams: self.streams.clone(),
@@ -95,32 +103,32 @@ impl Router {
         Arc::clone(&known)
     }
 
-    /// A message that was in flight. `None` if the log no longer has it. The error says why the session waits.
+    /// A message that was in flight. `None` if the log no longer has it.
     pub(super) async fn message_at(
         &self,
-        place: LogPlace,
-        epoch: Option<u64>,
-    ) -> Result<Option<Arc<LoggedMessage>>, String> {
+        place: PartitionOffset,
+        epoch: Option<LeaderEpoch>,
+    ) -> Result<Option<Arc<LoggedMessage>>, Unreadable> {
         let partitions = self.partitions();
         if partitions.may_come(place.partition) {
-            return Err("its server does not know a partition yet".to_owned());
+            return Err(Unreadable::because("its server does not know a partition yet"));
         }
         let Some(partition) = partitions.by_key.get(&place.partition) else { return Ok(None) };
         let fetched = partition.read_for_session(place.offset, 1).await?;
-        if let Some(epoch) = epoch.filter(|epoch| fetched.leader_epoch != Some(LeaderEpoch::new(*epoch))) {
-            let ends = partition.ends(Some(Seen { epoch, end: place.offset + 1 })).await;
+        if let Some(epoch) = epoch.filter(|epoch| fetched.leader_epoch != Some(*epoch)) {
+            let ends = partition.ends(Some(EpochOffset { epoch, offset: place.offset.next() })).await;
             let ends = ends.map_err(|error| partition.trouble(error))?;
             if ends.unchanged <= place.offset {
                 return Ok(None);
             }
-            if fetched.leader_epoch != Some(LeaderEpoch::new(ends.epoch)) {
+            if fetched.leader_epoch != Some(ends.epoch) {
                 return Err(partition.trouble(LEADER_CHANGES));
             }
         }
-        if fetched.next.get() == place.offset {
+        if fetched.next == place.offset {
             return Err(partition.trouble("a message waits for the archive, or for the replicas of a new leader"));
         }
-        let record = fetched.records.first().filter(|record| record.offset.get() == place.offset);
+        let record = fetched.records.first().filter(|record| record.offset == place.offset);
         Ok(record.and_then(|record| partition.message_of(record)))
     }
 

@@ -7,18 +7,23 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use liftbridge_gate::Caller;
-use liftbridge_mqtt_state::{Epochs, Filter, LogPlace, MqttError, PartitionKey, Positions, SessionState};
+use liftbridge_mqtt_state::{
+    EpochOffset, Epochs, Filter, MqttError, PartitionKey, PartitionOffset, Positions, SessionState, Window,
+};
 use liftbridge_pool::Claim;
+use liftbridge_types::Offset;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::catch_up::{Behind, Found, Outcome, catch_up};
-use super::log_ends::{LogEnds, Seen};
-use super::mailbox::{Cursor, Mailbox, Route};
+use super::catch_up::{CatchUp, Found, Outcome, catch_up};
+use super::log_ends::LogEnds;
+use super::mailbox::{Mailbox, ReadPosition};
 use super::router::{Partitions, Router};
+use super::routes::Routes;
 use super::tail::Tail;
-use super::topic_partition::{LoggedMessage, TopicPartition};
+use super::topic_partition::{TopicPartition, Unreadable};
+use crate::message::LoggedMessage;
 
 /// How long a SUBSCRIBE waits for the ends of its partitions, and how long a CONNECT does.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,36 +32,39 @@ const ENDS_AT_ONCE: usize = 32;
 /// The pause after a read that has brought nothing. It doubles while that goes on.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// How long the tails get to reach the start of a new filter. An open transaction can hold them for much longer.
+const TAIL_LAG_TIME: Duration = Duration::from_millis(500);
+const TAIL_LAG_PAUSE: Duration = Duration::from_millis(1);
 
-/// Something that the state of the session has to learn.
+/// What the state of the session has to learn about a log.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Surprise {
+pub(crate) enum LogChange {
     /// So many offsets were removed before the session has passed them.
-    Missed(u64),
+    Removed(u64),
     /// From here on, a log may have other messages than those that the session has seen.
-    ChangedFrom(LogPlace),
+    CutAt(PartitionOffset),
 }
 
 /// What leaders have said about their logs.
 #[derive(Debug, Default)]
 pub(crate) struct Ends {
     pub(crate) committed: Positions,
-    /// See [`Surprise::ChangedFrom`]. The state of the session must learn these before its next save.
-    pub(crate) changed_from: Vec<LogPlace>,
+    /// See [`LogChange::CutAt`]. The state of the session must learn these before its next save.
+    pub(crate) cut_at: Vec<PartitionOffset>,
 }
 
-struct Followed {
+struct PartitionReader {
     tail: Arc<Tail>,
     /// Whether the log is known to have the position. Retention may have passed it.
     is_position_checked: bool,
     read_at: Instant,
     pause: Duration,
-    trouble: Option<String>,
+    trouble: Option<Unreadable>,
 }
 
 struct Read {
-    from: LogPlace,
-    task: AbortOnDropHandle<Result<Outcome, String>>,
+    from: PartitionOffset,
+    task: AbortOnDropHandle<Result<Outcome, Unreadable>>,
 }
 
 pub(crate) struct Subscriber {
@@ -64,16 +72,16 @@ pub(crate) struct Subscriber {
     caller: Caller,
     changes: watch::Receiver<()>,
     mailbox: Arc<Mailbox>,
-    filters: Arc<[Filter]>,
-    /// One for each subject of a filter.
-    routes: BTreeMap<Filter, Vec<Route>>,
-    followed: BTreeMap<PartitionKey, Followed>,
+    routes: Routes,
+    followed: BTreeMap<PartitionKey, PartitionReader>,
     /// Positions in partitions that it does not follow yet.
     later: Positions,
     /// The epoch of the session's offsets in each partition, and the highest one of them besides its position.
-    seen: BTreeMap<PartitionKey, Seen>,
+    seen: BTreeMap<PartitionKey, EpochOffset>,
     is_from_backup: bool,
     read: Option<Read>,
+    /// Set while a tail is before the start of a new filter, with the time at which the session stops waiting.
+    lagging_tails: Option<(Positions, Instant)>,
 }
 
 /// Never ends without a deadline.
@@ -87,27 +95,27 @@ pub(crate) async fn sleep_until(deadline: Option<Instant>) {
 impl Subscriber {
     /// Goes on where an earlier connection has stopped.
     pub(crate) fn new(router: &Arc<Router>, caller: Caller, claim: Claim, state: &SessionState) -> Self {
-        let filters =
-            Vec::from_iter(state.subscriptions.iter().map(|it| it.filter.clone()).filter(|it| !it.is_shared()));
         let furthest = state.furthest_offsets();
         let seen = state
             .epochs
             .iter()
-            .map(|(key, &epoch)| (*key, Seen { epoch, end: furthest.get(key).copied().unwrap_or(0) }));
+            .map(|(key, &epoch)| (*key, EpochOffset { epoch, offset: furthest.get(key).copied().unwrap_or_default() }));
+        let mailbox = Arc::new(Mailbox::new(claim));
         let mut subscriber = Self {
             router: Arc::clone(router),
             caller,
             changes: router.changes.subscribe(),
-            mailbox: Arc::new(Mailbox::new(claim)),
-            filters: filters.clone().into(),
-            routes: BTreeMap::new(),
+            routes: Routes::new(Arc::clone(&router.subscribers), Arc::clone(&mailbox)),
+            mailbox,
             followed: BTreeMap::new(),
             later: state.positions.clone(),
             seen: seen.collect(),
             is_from_backup: state.is_from_backup,
             read: None,
+            lagging_tails: None,
         };
-        subscriber.add_routes(&filters);
+        let own = state.subscriptions.iter().map(|(filter, _)| filter).filter(|filter| !filter.is_shared());
+        own.for_each(|filter| subscriber.routes.add(filter));
         subscriber.follow(&router.partitions());
         subscriber
     }
@@ -121,23 +129,24 @@ impl Subscriber {
 
     /// Adds new filters, and returns the ends of their partitions. It brings all their messages from there on.
     pub(crate) async fn add(&mut self, filters: &[Filter]) -> Result<Ends, MqttError> {
-        // The routes come first, so that no tail passes a message after these ends without them.
-        self.add_routes(filters);
         let partitions = self.router.partitions();
-        let answers = self.ask_for_ends(partitions.for_filters(filters), SUBSCRIBE_TIMEOUT).await;
-        let answers = Result::<Vec<_>, _>::from_iter(answers).map_err(MqttError::Unavailable)?;
         // A new partition that an earlier filter can match is read from its start.
         self.follow(&partitions);
+        // The routes come first, so that no tail passes a message after these ends without them.
+        filters.iter().for_each(|filter| self.routes.add(filter));
+        let answers = self.ask_for_ends(partitions.for_filters(filters.iter()), SUBSCRIBE_TIMEOUT).await;
+        let answers = Result::<Vec<_>, _>::from_iter(answers).map_err(MqttError::unavailable)?;
         let ends = self.on_ends(answers);
         self.later.extend(&ends.committed);
-        self.filters = self.routes.keys().cloned().collect();
         self.follow(&partitions);
+        let mut awaited = self.lagging_tails.take().map(|(awaited, _)| awaited).unwrap_or_default();
+        awaited.extend(&ends.committed);
+        self.lagging_tails = Some((awaited, Instant::now() + TAIL_LAG_TIME));
         Ok(ends)
     }
 
     pub(crate) fn remove(&mut self, filters: &[Filter]) {
-        self.remove_routes(filters);
-        self.filters = self.routes.keys().cloned().collect();
+        filters.iter().for_each(|filter| self.routes.remove(filter));
         self.follow(&self.router.partitions());
     }
 
@@ -150,21 +159,35 @@ impl Subscriber {
     pub(crate) fn positions(&self) -> Positions {
         let mut positions = self.later.clone();
         positions.extend(self.followed.iter().map(|(key, followed)| (*key, self.searched_end(&followed.tail))));
-        for LogPlace { partition, offset } in self.mailbox.contents.lock().messages.iter().map(|it| it.place) {
+        for PartitionOffset { partition, offset } in self.mailbox.contents.lock().messages.iter().map(|it| it.place) {
             positions.entry(partition).and_modify(|position| *position = offset.min(*position));
         }
         positions
     }
 
+    /// The same with the epoch of each, or the lowest one if it has read nothing there.
+    pub(crate) fn positions_with_epochs(&self) -> BTreeMap<PartitionKey, EpochOffset> {
+        let with_epoch = |(key, offset)| {
+            let epoch = self.seen.get(&key).map(|seen| seen.epoch).unwrap_or_default();
+            (key, EpochOffset { epoch, offset })
+        };
+        self.positions().into_iter().map(with_epoch).collect()
+    }
+
     /// The epochs of its positions, and of the messages that are in flight.
-    pub(crate) fn epochs(&mut self, state: &SessionState) -> Epochs {
-        self.seen.retain(|key, _| state.positions.contains_key(key) || state.window.has_message_of(*key));
+    pub(crate) fn epochs(&mut self, positions: &Positions, window: &Window) -> Epochs {
+        self.seen.retain(|key, _| positions.contains_key(key) || window.has_message_of(*key));
         self.seen.iter().map(|(key, seen)| (*key, seen.epoch)).collect()
     }
 
     /// See [`Router::message_at`].
-    pub(crate) async fn message_at(&self, place: LogPlace) -> Result<Option<Arc<LoggedMessage>>, String> {
-        self.router.message_at(place, self.seen.get(&place.partition).map(|seen| seen.epoch)).await
+    pub(crate) fn message_at(
+        &self,
+        place: PartitionOffset,
+    ) -> impl Future<Output = Result<Option<Arc<LoggedMessage>>, Unreadable>> + Send + use<> {
+        let router = Arc::clone(&self.router);
+        let epoch = self.seen.get(&place.partition).map(|seen| seen.epoch);
+        async move { router.message_at(place, epoch).await }
     }
 
     /// Whether messages from before these offsets may come next. A partition that keeps failing does not count.
@@ -172,18 +195,24 @@ impl Subscriber {
         let is_before = |key, offset| ends.get(key).is_some_and(|end| offset < *end);
         let is_moving = |key| self.followed.get(key).is_some_and(|followed| followed.pause < PAUSE_MAX);
         let contents = self.mailbox.contents.lock();
-        let mut cursors = contents.cursors.iter();
-        contents.messages.iter().any(|it| is_before(&it.place.partition, it.place.offset))
-            || cursors.any(|(key, it)| matches!(it, Cursor::Behind(next) if is_before(key, *next)) && is_moving(key))
+        let mut positions = contents.positions.iter();
+        self.lagging_tails.is_some()
+            || contents.messages.iter().any(|it| is_before(&it.place.partition, it.place.offset))
+            || positions.any(|(key, it)| {
+                matches!(it, ReadPosition::CatchingUp(next) if is_before(key, *next)) && is_moving(key)
+            })
     }
 
     /// The offsets between these positions and the tails.
     pub(crate) fn lag(&self, positions: &Positions) -> Option<u64> {
-        self.followed.iter().map(|(key, it)| Some(it.tail.next()?.saturating_sub(*positions.get(key)?))).sum()
+        self.followed.iter().map(|(key, it)| Some(it.tail.next()?.since(*positions.get(key)?))).sum()
     }
 
     pub(crate) fn trouble(&self) -> Option<String> {
-        self.followed.values().find_map(|it| it.trouble.clone().or_else(|| it.tail.trouble.lock().clone()))
+        self.followed
+            .values()
+            .find_map(|it| it.trouble.clone().or_else(|| it.tail.trouble.lock().clone()))
+            .map(|it| it.to_string())
     }
 
     /// Keeps the indexes of its partitions up to date for the client's return.
@@ -195,32 +224,42 @@ impl Subscriber {
     }
 
     /// Waits until there may be a message, or something else has happened. Cancel safe.
-    pub(crate) async fn progress(&mut self) -> Option<Surprise> {
+    pub(crate) async fn progress(&mut self) -> Option<LogChange> {
         let next_read_at = if self.read.is_none() { self.join_or_read() } else { None };
+        let next_look_at = self.lagging_tails.is_some().then(|| Instant::now() + TAIL_LAG_PAUSE);
         let read = async {
             let Read { from, task } = self.read.as_mut()?;
-            Some((*from, task.await.unwrap_or_else(|error| Err(error.to_string()))))
+            Some((*from, task.await.unwrap_or_else(|error| Err(Unreadable::because(error)))))
         };
         tokio::select! {
             Some((from, found)) = read => return self.on_read(from, found),
             Ok(()) = self.changes.changed() => self.follow(&self.router.partitions()),
             () = self.mailbox.filled.notified() => {}
             () = sleep_until(next_read_at) => {}
+            // A tail tells a session only of its own messages.
+            () = sleep_until(next_look_at) => {}
         }
         None
     }
 
-    fn seen(&self, key: PartitionKey) -> Option<Seen> {
+    /// Call it before [`Self::is_before`].
+    pub(crate) fn check_lagging_tails(&mut self) {
+        let Some((mut awaited, until)) = self.lagging_tails.take() else { return };
+        awaited.retain(|key, end| self.followed.get(key).is_some_and(|it| self.searched_end(&it.tail) < *end));
+        self.lagging_tails = (!awaited.is_empty() && Instant::now() < until).then_some((awaited, until));
+    }
+
+    fn seen(&self, key: PartitionKey) -> Option<EpochOffset> {
         // Without a position, it may still have messages in flight.
-        let position = self.followed.get(&key).map_or(u64::MAX, |followed| self.searched_end(&followed.tail));
-        self.seen.get(&key).map(|seen| Seen { end: seen.end.max(position), ..*seen })
+        let position = self.followed.get(&key).map_or(Offset::MAX, |followed| self.searched_end(&followed.tail));
+        self.seen.get(&key).map(|seen| EpochOffset { offset: seen.offset.max(position), ..*seen })
     }
 
     async fn ask_for_ends(
         &self,
         partitions: Vec<Arc<TopicPartition>>,
         timeout: Duration,
-    ) -> Vec<Result<(PartitionKey, LogEnds), String>> {
+    ) -> Vec<Result<(PartitionKey, LogEnds), Unreadable>> {
         let deadline = Instant::now() + timeout;
         let ask = |it: Arc<TopicPartition>| {
             let seen = self.seen(it.key);
@@ -234,23 +273,23 @@ impl Subscriber {
         let mut all = Ends::default();
         for (key, ends) in answers {
             all.committed.insert(key, ends.committed);
-            all.changed_from.extend(self.adapt_to_leader(key, ends));
+            all.cut_at.extend(self.adapt_to_leader(key, ends));
         }
         all
     }
 
     /// Returns from where the log may have changed, if the leader is new to the session.
-    fn adapt_to_leader(&mut self, partition: PartitionKey, ends: LogEnds) -> Option<LogPlace> {
+    fn adapt_to_leader(&mut self, partition: PartitionKey, ends: LogEnds) -> Option<PartitionOffset> {
         self.seen
-            .insert(partition, Seen { epoch: ends.epoch, end: ends.committed })
+            .insert(partition, EpochOffset { epoch: ends.epoch, offset: ends.committed })
             .filter(|it| it.epoch != ends.epoch)?;
-        let end = LogPlace { partition, offset: ends.unchanged };
+        let end = PartitionOffset { partition, offset: ends.unchanged };
         self.read = None;
-        // As in `searched_end`, this is read first. The tail can add messages until the cursor has changed.
+        // As in `searched_end`, this is read first. The tail can add messages until the position has changed.
         let passed = self.followed.get(&partition).and_then(|followed| followed.tail.next());
         let mut contents = self.mailbox.contents.lock();
-        if let Some(cursor) = contents.cursors.get_mut(&partition) {
-            *cursor = Cursor::Behind(cursor.searched_end(passed).min(end.offset));
+        if let Some(position) = contents.positions.get_mut(&partition) {
+            *position = ReadPosition::CatchingUp(position.searched_end(passed).min(end.offset));
         }
         contents.cut_at(end);
         Some(end)
@@ -260,9 +299,9 @@ impl Subscriber {
     fn join_or_read(&mut self) -> Option<Instant> {
         let mut behind = Vec::new();
         if let Some(contents) = Some(self.mailbox.contents.lock()).filter(|contents| contents.messages.is_empty()) {
-            behind.extend(contents.cursors.iter().filter_map(|(&partition, &cursor)| match cursor {
-                Cursor::Behind(offset) => Some(LogPlace { partition, offset }),
-                Cursor::AtTail(..) => None,
+            behind.extend(contents.positions.iter().filter_map(|(&partition, &position)| match position {
+                ReadPosition::CatchingUp(offset) => Some(PartitionOffset { partition, offset }),
+                ReadPosition::AtTail(..) => None,
             }));
         }
         behind.sort_by_key(|place| self.followed.get(&place.partition).map(|followed| followed.read_at));
@@ -272,15 +311,15 @@ impl Subscriber {
             let Some(followed) = self.followed.get_mut(&from.partition) else { continue };
             let has_same_leader = seen.is_some_and(|seen| followed.tail.epoch() == Some(seen.epoch));
             let is_in_log = followed.is_position_checked || followed.tail.next() == Some(from.offset);
-            if has_same_leader && is_in_log && followed.tail.join(&self.mailbox, from.offset, &self.filters) {
+            if has_same_leader && is_in_log && followed.tail.join(&self.mailbox, from.offset, self.routes.cover()) {
                 followed.trouble = None;
                 // The connection may have held something back until now.
                 self.mailbox.filled.notify_one();
             } else if followed.read_at > Instant::now() {
                 next_read_at.get_or_insert(followed.read_at);
             } else if self.read.is_none() {
-                let filters = Arc::clone(&self.filters);
-                let session = Behind { position: from.offset, seen, is_from_backup: self.is_from_backup, filters };
+                let cover = Arc::clone(self.routes.cover());
+                let session = CatchUp { position: from.offset, seen, is_from_backup: self.is_from_backup, cover };
                 let reading = catch_up(Arc::clone(&followed.tail), session);
                 let task = AbortOnDropHandle::new(tokio::spawn(self.caller.in_turns(reading)));
                 self.read = Some(Read { from, task });
@@ -289,11 +328,11 @@ impl Subscriber {
         next_read_at
     }
 
-    fn on_read(&mut self, from: LogPlace, outcome: Result<Outcome, String>) -> Option<Surprise> {
+    fn on_read(&mut self, from: PartitionOffset, outcome: Result<Outcome, Unreadable>) -> Option<LogChange> {
         self.read = None;
         let found = match outcome {
             Ok(Outcome::NewLeader(ends)) => {
-                return self.adapt_to_leader(from.partition, ends).map(Surprise::ChangedFrom);
+                return self.adapt_to_leader(from.partition, ends).map(LogChange::CutAt);
             }
             Ok(Outcome::Found(found)) => Ok(found),
             Err(trouble) => Err(trouble),
@@ -307,11 +346,13 @@ impl Subscriber {
         followed.is_position_checked = true;
         let mut contents = self.mailbox.contents.lock();
         let first_left = messages.iter().find(|message| !contents.push(message));
-        contents.cursors.insert(from.partition, Cursor::Behind(first_left.map_or(next, |it| it.place.offset)));
+        contents
+            .positions
+            .insert(from.partition, ReadPosition::CatchingUp(first_left.map_or(next, |it| it.place.offset)));
         if next < from.offset {
-            return Some(Surprise::ChangedFrom(LogPlace { offset: next, ..from }));
+            return Some(LogChange::CutAt(PartitionOffset { offset: next, ..from }));
         }
-        (missed > 0).then_some(Surprise::Missed(missed))
+        (missed > 0).then_some(LogChange::Removed(missed))
     }
 
     /// Follows exactly those of the partitions that a filter can match.
@@ -319,18 +360,18 @@ impl Subscriber {
         // It may have left out the messages of a new filter.
         self.read = None;
         let mut before = std::mem::take(&mut self.followed);
-        for partition in partitions.for_filters(&self.filters) {
+        for partition in partitions.for_filters(self.routes.filters()) {
             let position = match before.remove(&partition.key) {
                 Some(followed) if followed.tail.is_over.load(Ordering::Acquire) => self.searched_end(&followed.tail),
                 Some(followed) => {
                     self.followed.insert(partition.key, followed);
                     continue;
                 }
-                None => self.later.get(&partition.key).copied().unwrap_or(0),
+                None => self.later.get(&partition.key).copied().unwrap_or_default(),
             };
-            self.mailbox.contents.lock().cursors.insert(partition.key, Cursor::Behind(position));
+            self.mailbox.contents.lock().positions.insert(partition.key, ReadPosition::CatchingUp(position));
             let tail = self.router.tail(&partition);
-            let followed = Followed {
+            let followed = PartitionReader {
                 tail,
                 is_position_checked: false,
                 read_at: Instant::now(),
@@ -339,39 +380,19 @@ impl Subscriber {
             };
             self.followed.insert(partition.key, followed);
         }
-        self.mailbox.contents.lock().cursors.retain(|key, _| self.followed.contains_key(key));
+        self.mailbox.contents.lock().positions.retain(|key, _| self.followed.contains_key(key));
         self.later.retain(|key, _| partitions.may_come(*key));
     }
 
     /// The offset before which all matching messages of a partition have come into the mailbox.
-    fn searched_end(&self, tail: &Tail) -> u64 {
+    fn searched_end(&self, tail: &Tail) -> Offset {
         // This is read first. Only the subscriber joins a tail, so if it is there now, it was there at that moment.
         let passed = tail.next();
-        self.mailbox.contents.lock().cursors.get(&tail.partition.key).map_or(0, |cursor| cursor.searched_end(passed))
-    }
-
-    fn add_routes(&mut self, filters: &[Filter]) {
-        for filter in filters {
-            let routes = filter.subjects().map(|subject| {
-                let route = Route { mailbox: Arc::clone(&self.mailbox), place: Arc::default() };
-                self.router.subscribers.tree.write().insert(&subject, route.clone());
-                route
-            });
-            self.routes.insert(filter.clone(), routes.collect());
-        }
-    }
-
-    fn remove_routes(&mut self, filters: &[Filter]) {
-        for filter in filters {
-            for (subject, route) in filter.subjects().zip(self.routes.remove(filter).unwrap_or_default()) {
-                self.router.subscribers.tree.write().remove(&subject, &route.place);
-            }
-        }
-    }
-}
-
-impl Drop for Subscriber {
-    fn drop(&mut self) {
-        self.remove_routes(&Vec::from_iter(self.routes.keys().cloned()));
+        self.mailbox
+            .contents
+            .lock()
+            .positions
+            .get(&tail.partition.key)
+            .map_or(Offset::ZERO, |position| position.searched_end(passed))
     }
 }

@@ -9,17 +9,18 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use liftbridge_broker::{FetchError, FetchGoal, Fetched, Record, record_memory_bytes};
-use liftbridge_mqtt_state::{Filter, subject_of};
+use liftbridge_mqtt_state::{EpochOffset, subject_of};
 use liftbridge_subject_tree::SubjectTree;
-use liftbridge_types::LeaderEpoch;
+use liftbridge_types::{LeaderEpoch, Offset};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, OnceCell, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::log_ends::{LogEnds, Seen};
-use super::mailbox::{Cursor, Mailbox, Route, TailId};
+use super::log_ends::LogEnds;
+use super::mailbox::{Mailbox, ReadPosition, Route, TailId};
+use super::routes::Cover;
 use super::topic_index::{Block, BlockBuilder, TopicIndex};
-use super::topic_partition::TopicPartition;
+use super::topic_partition::{TopicPartition, Unreadable};
 
 /// The memory of the indexes of all tails, and of their recent records. Each tail gets an equal part.
 const INDEX_BYTES_MAX: usize = 64 << 20;
@@ -27,8 +28,8 @@ const RECENT_BYTES_MAX: usize = 32 << 20;
 const RECENT_BYTES_OF_ONE_MAX: usize = 2 << 20;
 /// Recent records are kept only briefly, because an operator may remove them from the log.
 const RECENT_AGE_MAX: Duration = Duration::from_secs(1);
-/// How often a join compares a topic with a filter, at most. The tail waits meanwhile.
-const JOIN_COMPARISONS_MAX: usize = 32_768;
+/// How many records a join looks at for a session with one filter, at most. The tail waits meanwhile.
+const JOIN_RECORDS_MAX: usize = 32_768;
 /// The most reads of one partition for sessions that are behind.
 const READS_MAX: usize = 4;
 /// One wait for new messages. It is short, because a frozen leader is noticed only after it.
@@ -55,13 +56,13 @@ pub(super) struct Tail {
     pub(super) start: OnceLock<Start>,
     /// Notified when a session has met a later leader. The tail may be waiting for a frozen one.
     pub(super) outdated: Notify,
-    pub(super) restored_end: OnceCell<u64>,
+    pub(super) restored_end: OnceCell<Offset>,
     /// `None` until it knows the end of the partition.
     progress: Mutex<Option<Progress>>,
     pub(super) is_over: AtomicBool,
     /// It keeps its index up to date until then, for sessions that are away.
     pub(super) wanted_until: Mutex<Instant>,
-    pub(super) trouble: Mutex<Option<String>>,
+    pub(super) trouble: Mutex<Option<Unreadable>>,
     pub(super) index: RwLock<TopicIndex>,
     pub(super) reads: Semaphore,
     /// Only one session at a time reads what is not indexed. The others can then use the index.
@@ -73,33 +74,33 @@ pub(super) struct Tail {
 pub(super) struct Start {
     pub(super) ends: LogEnds,
     /// The epoch about which it has asked. Sessions of that epoch need not ask again.
-    pub(super) epoch_before: Option<u64>,
+    pub(super) epoch_before: Option<LeaderEpoch>,
 }
 
 /// What a tail leaves to the one for the next leader.
 #[derive(Debug)]
 pub(super) struct Predecessor {
-    seen: Seen,
+    seen: EpochOffset,
     index: TopicIndex,
 }
 
 #[derive(Debug)]
 struct Progress {
     /// All messages before this offset were offered to their subscribers.
-    next: u64,
+    next: Offset,
     /// The records from `recent_start` to `next`. Without them, a session could never join a busy tail.
     recent: VecDeque<Record>,
-    recent_start: u64,
+    recent_start: Offset,
     recent_bytes: usize,
 }
 
 impl Progress {
-    fn at(next: u64) -> Self {
+    fn at(next: Offset) -> Self {
         Self { next, recent: VecDeque::new(), recent_start: next, recent_bytes: 0 }
     }
 
     fn push(&mut self, record: Record, bytes_max: usize) {
-        self.next = record.offset.get() + 1;
+        self.next = record.offset.next();
         self.recent_bytes += record_memory_bytes(&record);
         let oldest_time = record.time.minus(RECENT_AGE_MAX);
         self.recent.push_back(record);
@@ -107,7 +108,7 @@ impl Progress {
             && let Some(oldest) = self.recent.pop_front()
         {
             self.recent_bytes -= record_memory_bytes(&oldest);
-            self.recent_start = oldest.offset.get() + 1;
+            self.recent_start = oldest.offset.next();
         }
     }
 }
@@ -137,28 +138,28 @@ impl Tail {
         Self { wanted_until, ..Self::new(Arc::clone(&self.partition), Arc::clone(&self.subscribers)) }
     }
 
-    pub(super) fn epoch(&self) -> Option<u64> {
+    pub(super) fn epoch(&self) -> Option<LeaderEpoch> {
         self.start.get().map(|start| start.ends.epoch)
     }
 
     /// The offset before which it has offered all messages.
-    pub(super) fn next(&self) -> Option<u64> {
+    pub(super) fn next(&self) -> Option<Offset> {
         self.progress.lock().as_ref().map(|progress| progress.next)
     }
 
     /// Lets a session join at its position. Returns `false` if it is too far behind.
-    pub(super) fn join(&self, mailbox: &Mailbox, position: u64, filters: &[Filter]) -> bool {
+    pub(super) fn join(&self, mailbox: &Mailbox, position: Offset, cover: &Cover) -> bool {
         let progress = self.progress.lock();
         let Some(Progress { recent, .. }) = progress.as_ref().filter(|it| it.recent_start <= position) else {
             return false;
         };
-        let missing = recent.range(recent.partition_point(|record| record.offset.get() < position)..);
-        if missing.len() * filters.len() > JOIN_COMPARISONS_MAX {
+        let missing = recent.range(recent.partition_point(|record| record.offset < position)..);
+        if missing.len() > JOIN_RECORDS_MAX / cover.filters().len().clamp(1, 16) {
             return false;
         }
-        mailbox.contents.lock().cursors.insert(self.partition.key, Cursor::AtTail(position, self.id));
+        mailbox.contents.lock().positions.insert(self.partition.key, ReadPosition::AtTail(position, self.id));
         for record in missing {
-            if self.partition.message_for(filters, record).is_some_and(|message| !mailbox.offer(self.id, &message)) {
+            if self.partition.message_for(cover, record).is_some_and(|message| !mailbox.offer(self.id, &message)) {
                 break;
             }
         }
@@ -183,7 +184,7 @@ impl Tail {
                 Err(_) => return None,
             }
         };
-        let Seen { epoch, mut end } = self.begin(ends, predecessor).await;
+        let EpochOffset { epoch, offset: mut end } = self.begin(ends, predecessor).await;
         let mut next = end;
         let mut blocks = BlockBuilder::new(next);
         while is_wanted() {
@@ -193,16 +194,16 @@ impl Tail {
                 answer = self.read(next, end) => answer,
             };
             let fetched = match answer {
-                Ok(fetched) if fetched.leader_epoch != Some(LeaderEpoch::new(epoch)) => break,
-                Ok(fetched) if fetched.start.get() != next || fetched.is_damaged => return None,
+                Ok(fetched) if fetched.leader_epoch != Some(epoch) => break,
+                Ok(fetched) if fetched.start != next || fetched.is_damaged => return None,
                 Ok(fetched) => fetched,
                 Err(error) if self.outlasts(&error, worked_at).await => continue,
                 Err(_) => return None,
             };
             worked_at = Instant::now();
             *self.trouble.lock() = None;
-            next = fetched.next.get();
-            end = fetched.high_watermark.get();
+            next = fetched.next;
+            end = fetched.high_watermark;
             let mut records = fetched.records.into_iter();
             while records.len() > 0 {
                 self.hand_out(records.by_ref().take(MESSAGES_IN_A_ROW), &mut blocks);
@@ -211,37 +212,39 @@ impl Tail {
             self.progress.lock().iter_mut().for_each(|progress| progress.next = next);
         }
         self.add_to_index(blocks.finish(next));
-        is_wanted()
-            .then(|| Predecessor { seen: Seen { epoch, end: next }, index: std::mem::take(&mut *self.index.write()) })
+        is_wanted().then(|| Predecessor {
+            seen: EpochOffset { epoch, offset: next },
+            index: std::mem::take(&mut *self.index.write()),
+        })
     }
 
     /// Goes on where the predecessor has stopped, as far as the log is unchanged. Otherwise it begins at the end.
-    async fn begin(&self, ends: LogEnds, predecessor: Option<Predecessor>) -> Seen {
+    async fn begin(&self, ends: LogEnds, predecessor: Option<Predecessor>) -> EpochOffset {
         let mut start = Start { ends, epoch_before: None };
         let mut next = ends.committed;
         // Sessions may have read further than the predecessor, so it asks about the whole epoch.
         if let Some(Predecessor { seen, mut index }) = predecessor
-            && let Ok(ends) = self.partition.ends(Some(Seen { end: u64::MAX, ..seen })).await
+            && let Ok(ends) = self.partition.ends(Some(EpochOffset { offset: Offset::MAX, ..seen })).await
         {
             start = Start { ends, epoch_before: Some(seen.epoch) };
-            next = seen.end.min(ends.unchanged);
+            next = seen.offset.min(ends.unchanged);
             index.cut_at(ends.unchanged);
             *self.index.write() = index;
         }
         self.start.get_or_init(|| start);
         *self.progress.lock() = Some(Progress::at(next));
         *self.trouble.lock() = None;
-        Seen { epoch: start.ends.epoch, end: next }
+        EpochOffset { epoch: start.ends.epoch, offset: next }
     }
 
     /// It waits before it reads, because a read would resume a paused partition.
-    async fn read(&self, next: u64, known_end: u64) -> Result<Fetched, FetchError> {
+    async fn read(&self, next: Offset, known_end: Offset) -> Result<Fetched, FetchError> {
         let began = Instant::now();
         let reading = async {
             if next >= known_end {
                 let waiting = timeout(2 * WAIT, self.partition.read(next, FetchGoal::Wait(WAIT)));
                 let waited = waiting.await.map_err(|_| FetchError::unavailable(&"its leader does not answer"))??;
-                if waited.high_watermark.get() <= next {
+                if waited.high_watermark <= next {
                     *self.progress.lock() = Some(Progress::at(next));
                     return Ok(waited);
                 }
@@ -249,7 +252,7 @@ impl Tail {
             self.partition.read(next, FetchGoal::Records).await
         };
         let fetched = reading.await?;
-        if fetched.next.get() == next {
+        if fetched.next == next {
             tokio::time::sleep_until(began + RETRY_PAUSE).await;
         }
         Ok(fetched)
@@ -271,7 +274,7 @@ impl Tail {
         let tree = self.subscribers.tree.read();
         for record in records {
             let topic = self.partition.topic_of(&record);
-            if let Some(block) = blocks.push(record.offset.get(), topic.as_deref()) {
+            if let Some(block) = blocks.push(record.offset, topic.as_deref()) {
                 self.add_to_index(block);
             }
             if let Some(subject) = topic.and_then(|topic| subject_of(&topic).ok()) {

@@ -10,6 +10,7 @@ use std::ops::Range;
 
 use foldhash::quality::FixedState;
 use liftbridge_mqtt_state::Filter;
+use liftbridge_types::Offset;
 
 /// The messages of a full block.
 const BLOCK_MESSAGES: usize = 256;
@@ -48,7 +49,7 @@ fn bits_of(hash: u64, byte_count: usize) -> impl Iterator<Item = usize> {
 
 #[derive(Debug)]
 pub(super) struct Block {
-    offsets: Range<u64>,
+    offsets: Range<Offset>,
     bits: Box<[u8]>,
 }
 
@@ -65,25 +66,25 @@ impl Block {
 /// Makes the blocks for consecutive messages.
 #[derive(Debug)]
 pub(super) struct BlockBuilder {
-    start: u64,
+    start: Offset,
     message_count: usize,
     hashes: Vec<u64>,
 }
 
 impl BlockBuilder {
-    pub(super) fn new(start: u64) -> Self {
+    pub(super) fn new(start: Offset) -> Self {
         Self { start, message_count: 0, hashes: Vec::new() }
     }
 
     /// Returns a block if this message fills it.
-    pub(super) fn push(&mut self, offset: u64, topic: Option<&str>) -> Option<Block> {
+    pub(super) fn push(&mut self, offset: Offset, topic: Option<&str>) -> Option<Block> {
         topic.inspect(|topic| push_hashes(&mut self.hashes, topic));
         self.message_count += 1;
-        (self.message_count == BLOCK_MESSAGES).then(|| self.finish(offset + 1))
+        (self.message_count == BLOCK_MESSAGES).then(|| self.finish(offset.next()))
     }
 
     /// The block up to `end`. The next one begins there.
-    pub(super) fn finish(&mut self, end: u64) -> Block {
+    pub(super) fn finish(&mut self, end: Offset) -> Block {
         let Self { start, mut hashes, .. } = std::mem::replace(self, Self::new(end));
         hashes.sort_unstable();
         hashes.dedup();
@@ -99,7 +100,7 @@ impl BlockBuilder {
 pub(super) struct Query(Vec<Vec<u64>>);
 
 impl Query {
-    pub(super) fn new(filters: &[Filter]) -> Self {
+    pub(super) fn new<'a>(filters: impl IntoIterator<Item = &'a Filter>) -> Self {
         let hashes_of = |filter: &Filter| {
             let mut hashes = Vec::new();
             push_hashes(&mut hashes, filter.pattern());
@@ -107,7 +108,7 @@ impl Query {
             hashes.reverse();
             hashes
         };
-        Self(filters.iter().map(hashes_of).collect())
+        Self(filters.into_iter().map(hashes_of).collect())
     }
 
     fn may_match(&self, block: &Block) -> bool {
@@ -119,17 +120,17 @@ impl Query {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     /// Nothing before this offset is for it.
-    Skip(u64),
+    Skip(Offset),
     /// The offsets up to this one may have something for it.
-    Read(u64),
+    Read(Offset),
     /// The offsets up to this one are not indexed.
-    Scan(u64),
+    Scan(Offset),
 }
 
 /// The blocks of one partition. They may overlap, but none lies within another.
 #[derive(Debug, Default)]
 pub(super) struct TopicIndex {
-    by_start: BTreeMap<u64, Block>,
+    by_start: BTreeMap<Offset, Block>,
     memory_bytes: usize,
 }
 
@@ -153,21 +154,21 @@ impl TopicIndex {
     }
 
     /// Forgets the blocks that reach beyond this offset.
-    pub(super) fn cut_at(&mut self, end: u64) {
+    pub(super) fn cut_at(&mut self, end: Offset) {
         for (_, block) in self.by_start.extract_if(.., |_, block| block.offsets.end > end) {
             self.memory_bytes -= block.memory_bytes();
         }
     }
 
-    pub(super) fn step_at(&self, position: u64, query: &Query) -> Step {
-        let mut later = self.by_start.range(position.saturating_add(1)..).map(|(_, block)| block);
+    pub(super) fn step_at(&self, position: Offset, query: &Query) -> Step {
+        let mut later = self.by_start.range(position.next()..).map(|(_, block)| block);
         let Some(first) = self.block_at(position) else {
-            return Step::Scan(later.next().map_or(u64::MAX, |block| block.offsets.start));
+            return Step::Scan(later.next().map_or(Offset::MAX, |block| block.offsets.start));
         };
         let may_match = query.may_match(first);
         let mut end = first.offsets.end;
         for block in later.take(COMPARISONS_MAX / query.0.len().max(1)) {
-            let is_enough = may_match && end - position >= READ_OFFSETS_MAX;
+            let is_enough = may_match && end.since(position) >= READ_OFFSETS_MAX;
             if is_enough || block.offsets.start > end || query.may_match(block) != may_match {
                 break;
             }
@@ -176,7 +177,7 @@ impl TopicIndex {
         if may_match { Step::Read(end) } else { Step::Skip(end) }
     }
 
-    fn block_at(&self, offset: u64) -> Option<&Block> {
+    fn block_at(&self, offset: Offset) -> Option<&Block> {
         self.by_start.range(..=offset).next_back().map(|(_, block)| block).filter(|block| offset < block.offsets.end)
     }
 }
@@ -188,21 +189,22 @@ mod tests {
     use super::*;
 
     fn add(index: &mut TopicIndex, topics: &[String], offsets: Range<u64>, bytes_max: usize) {
-        let mut builder = BlockBuilder::new(offsets.start);
+        let mut builder = BlockBuilder::new(Offset::new(offsets.start));
         for (offset, topic) in (0..).zip(topics).filter(|(offset, _)| offsets.contains(offset)) {
-            builder.push(offset, Some(topic)).into_iter().for_each(|block| index.insert(block, bytes_max));
+            builder.push(Offset::new(offset), Some(topic)).into_iter().for_each(|block| index.insert(block, bytes_max));
         }
-        index.insert(builder.finish(offsets.end), bytes_max);
+        index.insert(builder.finish(Offset::new(offsets.end)), bytes_max);
     }
 
     fn offsets_to_read(index: &TopicIndex, filter: &Filter, end: u64) -> Vec<u64> {
-        let query = Query::new(std::slice::from_ref(filter));
+        let query = Query::new([filter]);
         let mut offsets = Vec::new();
         let mut position = 0;
         while position < end {
-            let step @ (Step::Skip(to) | Step::Read(to) | Step::Scan(to)) = &index.step_at(position, &query);
-            offsets.extend((position..end.min(*to)).filter(|_| !matches!(step, Step::Skip(_))));
-            position = *to;
+            let step @ (Step::Skip(to) | Step::Read(to) | Step::Scan(to)) =
+                &index.step_at(Offset::new(position), &query);
+            offsets.extend((position..end.min(to.get())).filter(|_| !matches!(step, Step::Skip(_))));
+            position = to.get();
         }
         offsets
     }

@@ -7,37 +7,27 @@ use liftbridge_auth::Authorized;
 use liftbridge_broker::{
     Broker, Fetch, FetchError, FetchGoal, Fetched, Isolation, MessageSource, Record, StartPosition,
 };
-use liftbridge_mqtt_state::{Filter, LogPlace, PartitionKey, SessionKey, TopicMessage, TopicStreams, subject_of};
-use liftbridge_types::{PartitionId, SUBJECT_HEADER, StreamId, StreamName, Timestamp};
+use liftbridge_mqtt_state::{Filter, PartitionKey, PartitionOffset, SessionKey, TopicMessage, TopicStreams};
+use liftbridge_types::{Offset, SUBJECT_HEADER, StreamName};
+use thiserror::Error;
 
-/// A message on its way to subscribers.
-#[derive(Debug)]
-pub(crate) struct Delivery {
-    pub(crate) message: TopicMessage,
-    /// The subject of its topic, for the rules.
-    pub(crate) subject: String,
-    /// The time from which its expiry interval counts.
-    pub(crate) stored_at: Timestamp,
-}
+use super::routes::Cover;
+use crate::message::{Delivery, LoggedMessage};
 
-impl Delivery {
-    pub(crate) fn new(message: TopicMessage, stored_at: Timestamp) -> Option<Self> {
-        Some(Self { subject: subject_of(&message.topic).ok()?, message, stored_at })
-    }
+/// Why a session waits for its next messages. Operators see this in the list of sessions.
+#[derive(Clone, Debug, Error)]
+#[error("{0}")]
+pub(crate) struct Unreadable(String);
 
-    /// `None` if the record has no valid topic.
-    pub(crate) fn of_record(streams: &TopicStreams, stream: &StreamName, record: &Record) -> Option<Self> {
-        Self::new(TopicMessage::of_stored(topic_of(streams, stream, record)?.into_owned(), record), record.time)
+impl Unreadable {
+    pub(crate) fn because(reason: impl ToString) -> Self {
+        Self(reason.to_string())
     }
 }
 
-/// A message of a partition. All subscribers of the tail share it.
-#[derive(Debug)]
-pub(crate) struct LoggedMessage {
-    pub(crate) delivery: Delivery,
-    pub(crate) place: LogPlace,
-    pub(crate) publisher: Option<SessionKey>,
-    pub(super) memory_bytes: usize,
+/// `None` if the record has no valid topic.
+pub(crate) fn delivery_of(streams: &TopicStreams, stream: &StreamName, record: &Record) -> Option<Delivery> {
+    Delivery::new(TopicMessage::of_stored(topic_of(streams, stream, record)?.into_owned(), record), record.time)
 }
 
 fn topic_of<'a>(streams: &TopicStreams, stream: &StreamName, record: &'a Record) -> Option<Cow<'a, str>> {
@@ -65,26 +55,26 @@ impl TopicPartition {
     }
 
     pub(super) fn message_of(&self, record: &Record) -> Option<Arc<LoggedMessage>> {
-        let delivery = Delivery::of_record(&self.streams, &self.stream, record)?;
+        let delivery = delivery_of(&self.streams, &self.stream, record)?;
         Some(Arc::new(LoggedMessage {
             memory_bytes: delivery.message.memory_bytes(),
             delivery,
-            place: LogPlace { partition: self.key, offset: record.offset.get() },
+            place: PartitionOffset { partition: self.key, offset: record.offset },
             publisher: SessionKey::of_publisher(record),
         }))
     }
 
-    pub(super) fn message_for(&self, filters: &[Filter], record: &Record) -> Option<Arc<LoggedMessage>> {
+    pub(super) fn message_for(&self, cover: &Cover, record: &Record) -> Option<Arc<LoggedMessage>> {
         let topic = self.topic_of(record)?;
-        filters.iter().any(|filter| filter.matches(&topic)).then(|| self.message_of(record))?
+        cover.matches(&topic).then(|| self.message_of(record))?
     }
 
-    pub(super) async fn read(&self, start: u64, goal: FetchGoal) -> Result<Fetched, FetchError> {
-        self.fetch(StartPosition::Offset(start.cast_signed()), Isolation::ReadCommitted, goal).await
+    pub(super) async fn read(&self, start: Offset, goal: FetchGoal) -> Result<Fetched, FetchError> {
+        self.fetch(StartPosition::Offset(start.get().cast_signed()), Isolation::ReadCommitted, goal).await
     }
 
-    /// Reads records for a session. The error says to an operator why the session waits.
-    pub(super) async fn read_for_session(&self, start: u64, count: u32) -> Result<Fetched, String> {
+    /// Reads records for a session.
+    pub(super) async fn read_for_session(&self, start: Offset, count: u32) -> Result<Fetched, Unreadable> {
         match self.read(start, FetchGoal::Few(count)).await {
             Ok(Fetched { is_damaged: true, start, next, .. }) => {
                 Err(self.trouble(format_args!("offsets {start} to {next} are damaged: repair or trim the partition")))
@@ -93,8 +83,8 @@ impl TopicPartition {
         }
     }
 
-    pub(super) fn trouble(&self, reason: impl std::fmt::Display) -> String {
-        format!("partition {} of `{}` cannot be read: {reason}", self.key.partition, self.stream)
+    pub(super) fn trouble(&self, reason: impl std::fmt::Display) -> Unreadable {
+        Unreadable(format!("partition {} of `{}` cannot be read: {reason}", self.key.partition, self.stream))
     }
 
     pub(super) async fn fetch(
@@ -103,8 +93,7 @@ impl TopicPartition {
         isolation: Isolation,
         goal: FetchGoal,
     ) -> Result<Fetched, FetchError> {
-        let stream_id = StreamId::new(self.key.stream);
-        let partition = PartitionId::new(self.key.partition).ok_or(FetchError::NotFound)?;
+        let PartitionKey { stream: stream_id, partition } = self.key;
         let fetch = Fetch { stream: self.stream.clone(), stream_id, partition, start, isolation, goal };
         // One read serves many clients. Each connection checks the right to each topic that it sends.
         self.broker.reading().fetch(Authorized::internal(fetch)).await

@@ -7,8 +7,11 @@ use super::fields::{AllProperties, Fields, Place};
 use super::{Connect, Packet, SendRetained, Version, WantedFilter, first_byte};
 use crate::refusal::{Reason, Refusal};
 
-/// The most filters of one packet. That is more than a session can have.
-const FILTERS_MAX: usize = 4096;
+/// The most filters of one packet. No session can have more.
+const FILTERS_MAX: usize = 50_000;
+
+/// Mosquitto's bridges add this bit to the protocol level.
+const BRIDGE: u8 = 0x80;
 
 /// The flags of CONNECT.
 const RESERVED: u8 = 0x01;
@@ -43,18 +46,26 @@ pub(crate) fn may_overtake(packet: &[u8]) -> bool {
 /// # Errors
 /// When this is no CONNECT of a known version.
 pub fn version_of(packet: &[u8]) -> Result<Version, Refusal> {
-    version(&mut Fields(packet))
+    protocol_level(&mut Fields(packet)).map(|level| level.version)
 }
 
-fn version(fields: &mut Fields<'_>) -> Result<Version, Refusal> {
+struct ProtocolLevel {
+    version: Version,
+    is_bridge: bool,
+}
+
+fn protocol_level(fields: &mut Fields<'_>) -> Result<ProtocolLevel, Refusal> {
     let not_mqtt = || Reason::ProtocolError.because("the first packet is no CONNECT of MQTT");
     if fields.byte()? != first_byte::CONNECT {
         return Err(not_mqtt());
     }
     fields.number()?;
-    match (fields.binary()?, fields.byte()?) {
-        (b"MQTT", 4) => Ok(Version::V3),
-        (b"MQTT", 5) => Ok(Version::V5),
+    let name = fields.binary()?;
+    let level = fields.byte()?;
+    let is_bridge = level & BRIDGE != 0;
+    match (name, level & !BRIDGE) {
+        (b"MQTT", 4) => Ok(ProtocolLevel { version: Version::V3, is_bridge }),
+        (b"MQTT", 5) => Ok(ProtocolLevel { version: Version::V5, is_bridge }),
         (b"MQTT" | b"MQIsdp", _) => Err(Reason::UnsupportedVersion.because("the server speaks MQTT 3.1.1 and 5")),
         _ => Err(not_mqtt()),
     }
@@ -66,7 +77,7 @@ fn version(fields: &mut Fields<'_>) -> Result<Version, Refusal> {
 /// When it breaks a rule of the standard.
 pub fn decode_connect(packet: &[u8]) -> Result<Connect, Refusal> {
     let mut fields = Fields(packet);
-    let version = version(&mut fields)?;
+    let ProtocolLevel { version, is_bridge } = protocol_level(&mut fields)?;
     let flags = fields.byte()?;
     let has = |flag: u8| flags & flag != 0;
     let lacks_user = version == Version::V3 && has(PASSWORD) && !has(USER);
@@ -80,6 +91,7 @@ pub fn decode_connect(packet: &[u8]) -> Result<Connect, Refusal> {
         client_id: fields.text()?,
         user: None,
         password: None,
+        is_bridge,
         clean_start: has(CLEAN_START),
         keep_alive_seconds,
         session_expiry_seconds: properties.session_expiry_seconds.unwrap_or(usual_expiry),

@@ -50,7 +50,7 @@ pub(crate) struct Outgoing<'a> {
 }
 
 /// The packets for one client.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Encoder {
     pub(crate) bytes: Vec<u8>,
     pub(crate) version: Version,
@@ -117,10 +117,6 @@ impl Encoder {
         let codes = existed.iter().map(|existed| if *existed { 0 } else { NO_SUBSCRIPTION_EXISTED });
         let codes = if self.version == Version::V5 { codes.collect() } else { Vec::new() };
         self.packet(first_byte::UNSUBACK, &[&id.to_be_bytes()], Some(PropertyList::default()), &codes);
-    }
-
-    pub(crate) fn pingresp(&mut self) {
-        self.packet(first_byte::PINGRESP, &[], None, &[]);
     }
 
     /// Returns `false`, and writes nothing, if the client takes no packet of that size.

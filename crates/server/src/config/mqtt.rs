@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use liftbridge_mqtt::{IfRefused, MqttConfig};
+use liftbridge_mqtt::{ConnectionConfig, IfRefused, MqttConfig, Overlaps};
 use liftbridge_types::internal_streams::has_reserved_prefix;
 use liftbridge_types::{StreamName, Subject};
 use thiserror::Error;
@@ -47,10 +47,18 @@ impl Mqtt {
         // Clients could otherwise write to the streams of the servers.
         let is_usable = !has_reserved_prefix(&name) && Subject::new(&name).is_ok();
         let drops = settings.text("mqtt.refused").is_some_and(|text| text == "drop");
+        let sends_once = settings.text("mqtt.overlaps").is_some_and(|text| text == "once");
+        let connection = ConnectionConfig {
+            if_refused: if drops { IfRefused::Drop } else { IfRefused::Close },
+            overlaps: if sends_once { Overlaps::OneCopy } else { Overlaps::CopyForEachId },
+            filters_max: settings.number("mqtt.filters.max").try_into().unwrap_or(usize::MAX),
+            shared_filters_max: settings.number("mqtt.filters.shared.max").try_into().unwrap_or(usize::MAX),
+            in_flight_max: settings.number("mqtt.inflight.max").try_into().unwrap_or(u16::MAX),
+        };
         let config = MqttConfig {
             address,
             default_stream: StreamName::new(&name).ok().filter(|_| is_usable).ok_or(MqttError::Stream(name))?,
-            if_refused: if drops { IfRefused::Drop } else { IfRefused::Close },
+            connection,
             session_expiry_max: settings.duration("mqtt.session.expiry.max").max(Duration::from_secs(1)),
             filters_max: settings.number("limits.subscriptions").try_into().unwrap_or(usize::MAX),
         };

@@ -11,7 +11,7 @@ use liftbridge_broker::{
 use liftbridge_commitlog::{KeyRing, LogOptions, MasterKey, SyncPolicy};
 use liftbridge_dice::Dice;
 use liftbridge_kafka::{GroupRules, KafkaConfig, ListenerAddresses, TopicDefaults};
-use liftbridge_mqtt::{IfRefused, MqttConfig};
+use liftbridge_mqtt::{ConnectionConfig, IfRefused, MqttConfig, Overlaps};
 use liftbridge_transactions::Rules;
 use liftbridge_types::{AckPolicy, BrokerId, HostPort, StreamName, StreamSettings, TopicConfigs};
 
@@ -211,10 +211,16 @@ impl Settings {
         self.has_mqtt.then(|| MqttConfig {
             address: HostPort { host: "server".to_owned(), port: 1883 },
             default_stream: StreamName::new(DEFAULT_STREAM).expect("a legal name"),
-            if_refused: IfRefused::Close,
             // Sessions must outlast a clock that is years ahead.
             session_expiry_max: Duration::from_secs(u32::MAX.into()),
             filters_max: 1000,
+            connection: ConnectionConfig {
+                if_refused: IfRefused::Close,
+                overlaps: Overlaps::CopyForEachId,
+                filters_max: 1000,
+                shared_filters_max: 32,
+                in_flight_max: 100,
+            },
         })
     }
 

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use liftbridge_mqtt_state::{
-    LogPlace, MqttAnswer, MqttError, PartitionKey, Retained, RetainedRequest, SessionRequest, Sessions, StoredSession,
+    MqttAnswer, MqttError, OpenSession, PartitionKey, PartitionOffset, Retained, RetainedRequest, SessionRequest,
+    SessionState, Sessions,
 };
-use liftbridge_types::LeaderEpoch;
 
 use super::plan::Plan;
 use super::queues::Restored;
@@ -15,6 +15,12 @@ use crate::broker::MqttCalls;
 
 /// So many entries are on their way at once.
 const STORED_TOGETHER: usize = 256;
+
+#[derive(Clone)]
+struct StoredSession {
+    opened: OpenSession,
+    state: SessionState,
+}
 
 impl MqttCalls<'_> {
     /// Takes the tables of the old cluster, one for each partition. Returns a note for the operator.
@@ -28,7 +34,9 @@ impl MqttCalls<'_> {
         // Under another name, a stream has other topics or none.
         let mut streams = streams.clone();
         streams.retain(|name, (planned, _)| planned.stream.definition.name.as_str() == *name);
-        let mut sessions = Vec::from_iter(sessions.iter().flat_map(Sessions::all).cloned());
+        let sessions = sessions.iter().flat_map(Sessions::all);
+        let mut sessions =
+            Vec::from_iter(sessions.map(|it| StoredSession { opened: it.opened().clone(), state: it.state() }));
         cut_to_epochs(plan, &streams, &mut sessions).await?;
         let sessions = sessions_for(plan, &streams, sessions);
         let old_names = BTreeSet::from_iter(plan.catalogue.streams.iter().map(|it| it.definition.name.as_str()));
@@ -43,7 +51,7 @@ impl MqttCalls<'_> {
         self.make_tables().await?;
         let mut left_out = 0;
         for some in sessions.chunks(STORED_TOGETHER) {
-            let calls = some.iter().cloned().map(|StoredSession { opened, state, .. }| {
+            let calls = some.iter().cloned().map(|StoredSession { opened, state }| {
                 self.ask_sessions(opened.key.partition(), SessionRequest::Restore(opened, state))
             });
             left_out += count_without_room(join_all(Vec::from_iter(calls)).await)?;
@@ -58,21 +66,21 @@ impl MqttCalls<'_> {
 
 /// A session learns that a log has lost its end only while it is connected. The restored log has no epochs to tell by.
 async fn cut_to_epochs(plan: &Plan, streams: &Restored<'_>, sessions: &mut [StoredSession]) -> Result<(), MqttError> {
-    let by_old_id =
-        BTreeMap::from_iter(streams.values().map(|(planned, _)| (planned.stream.id.get(), &planned.stream)));
+    let by_old_id = BTreeMap::from_iter(streams.values().map(|(planned, _)| (planned.stream.id, &planned.stream)));
     let mut ends = BTreeMap::new();
     for StoredSession { state, .. } in sessions {
         for (partition, epoch) in std::mem::take(&mut state.epochs) {
-            let pointer = by_old_id.get(&partition.stream).and_then(|it| it.pointers.get(partition.partition as usize));
+            let pointer =
+                by_old_id.get(&partition.stream).and_then(|it| it.pointers.get(partition.partition.get() as usize));
             let Some(pointer) = pointer else { continue };
             let offset = match ends.entry((partition, epoch)) {
                 Entry::Occupied(known) => *known.get(),
                 Entry::Vacant(unknown) => {
-                    let end = plan.archives.end_of_epoch(pointer, LeaderEpoch::new(epoch), pointer.end).await;
-                    *unknown.insert(end.map_err(MqttError::unavailable)?.get())
+                    let end = plan.archives.end_of_epoch(pointer, epoch, pointer.end).await;
+                    *unknown.insert(end.map_err(MqttError::unavailable)?)
                 }
             };
-            state.cut_at(LogPlace { partition, offset });
+            state.cut_at(PartitionOffset { partition, offset });
         }
     }
     Ok(())
@@ -80,20 +88,20 @@ async fn cut_to_epochs(plan: &Plan, streams: &Restored<'_>, sessions: &mut [Stor
 
 /// The sessions that read a restored stream, under its new id. A restore of all streams has all sessions.
 fn sessions_for(plan: &Plan, streams: &Restored<'_>, mut sessions: Vec<StoredSession>) -> Vec<StoredSession> {
-    let by_old_id = BTreeMap::from_iter(streams.values().map(|restored| (restored.0.stream.id.get(), restored)));
+    let by_old_id = BTreeMap::from_iter(streams.values().map(|restored| (restored.0.stream.id, restored)));
     let end_of = |key: PartitionKey| {
         let (planned, id) = by_old_id.get(&key.stream)?;
-        let end = planned.stream.pointers.get(key.partition as usize)?.end;
-        Some(LogPlace { partition: PartitionKey { stream: id.get(), ..key }, offset: end.get() })
+        let end = planned.stream.pointers.get(key.partition.get() as usize)?.end;
+        Some(PartitionOffset { partition: PartitionKey { stream: *id, ..key }, offset: end })
     };
     let restored_queues =
         plan.catalogue.queues.iter().filter(|it| it.streams.keys().any(|it| streams.contains_key(it.as_str())));
     let shares = BTreeSet::from_iter(restored_queues.map(|queue| queue.name.as_str()));
-    sessions.retain_mut(|StoredSession { opened, state, .. }| {
+    sessions.retain_mut(|StoredSession { opened, state }| {
         state.cut_to(end_of);
         // The restored log may lack the messages that they stand for.
-        state.receipts = Default::default();
-        let is_member = state.subscriptions.iter().any(|it| shares.contains(it.filter.as_str()));
+        state.unreleased = Default::default();
+        let is_member = state.subscriptions.iter().any(|(filter, _)| shares.contains(filter.as_str()));
         opened.expiry_seconds > 0 && (plan.restores_rights() || is_member || !state.positions.is_empty())
     });
     sessions

@@ -30,6 +30,26 @@ pub(super) const KEYS: &[Key] = &[
          although the message is dropped.",
     ),
     works(
+        "mqtt.overlaps",
+        Kind::OneOf(&["each-id", "once"]),
+        "each-id",
+        "What a client gets if several of its filters match a message: a copy for each subscription id, as Node-RED \
+         needs, or one copy with all ids.",
+    ),
+    works("mqtt.filters.max", Kind::Integer(1, 50_000), "10000", "Most topic filters of a session; more are refused."),
+    works(
+        "mqtt.filters.shared.max",
+        Kind::Integer(0, 1000),
+        "32",
+        "Most shared subscriptions of a session; more are refused.",
+    ),
+    works(
+        "mqtt.inflight.max",
+        Kind::Integer(1, 10_000),
+        "1000",
+        "Most unacknowledged messages to a client, unless its Receive Maximum is lower; later ones wait.",
+    ),
+    works(
         "mqtt.session.expiry.max",
         Kind::Duration,
         "168h",

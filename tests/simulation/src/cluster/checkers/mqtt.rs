@@ -34,6 +34,8 @@ pub(in crate::cluster) const RULES: &[Rule] = &[
     Rule { check: wills::check_discarded, excuses: &[] },
     Rule { check: retained::check_first_values, excuses: &[] },
     Rule { check: retained::check_last_values, excuses: &[Rot, RemovedGap] },
+    Rule { check: retained::check_no_way_back, excuses: &[Unseen] },
+    Rule { check: retained::check_table_follows_log, excuses: &[Rot, Unseen] },
     Rule { check: tables::check_fenced, excuses: &[] },
     Rule { check: tables::check_keys, excuses: &[Unseen] },
     Rule { check: tables::check_sessions_ended, excuses: &[Rot, Unseen] },

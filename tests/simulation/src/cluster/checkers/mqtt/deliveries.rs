@@ -15,8 +15,8 @@ pub(super) fn check_complete(history: &History) -> Verdict {
     for (client, subscription) in history.persistent_subscriptions() {
         let Some(granted_at) = subscription.granted_at else { continue };
         let received: BTreeSet<u64> = subscription.streamed().map(|delivery| delivery.number).collect();
-        let session = history.sessions().find(|session| session.opened.key.client_id == *client);
-        let mut missed = session.map_or(0, |session| session.state.missed);
+        let session = history.sessions().find(|session| session.opened().key.client_id == *client);
+        let mut missed = session.map_or(0, |session| session.state().missed);
         for (&number, copies) in &history.copies {
             let Some(copy) = copies.last().filter(|_| history.sent[&number].at >= granted_at) else { continue };
             if received.contains(&number) || !history.topic(number).starts_with(subscription.prefix) {

@@ -5,9 +5,12 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_mqtt_state::StoredSession;
+use liftbridge_commitlog::Record;
+use liftbridge_coordinator::Machine;
+use liftbridge_mqtt_state::stored::SessionRecord;
+use liftbridge_mqtt_state::{SessionEntry, Sessions};
 use liftbridge_test_mqtt_client::{Message, Qos};
-use liftbridge_types::Offset;
+use liftbridge_types::{Offset, Timestamp};
 
 use crate::cluster::parcel::number_of;
 use crate::cluster::words::PartitionKey;
@@ -107,9 +110,12 @@ pub(in crate::cluster) struct Delivery {
 #[derive(Debug)]
 pub(in crate::cluster) struct TableRecord {
     pub(in crate::cluster) key: Bytes,
-    /// The client id or the topic of its entry. A deletion has none.
+    pub(in crate::cluster) value: Bytes,
+    /// What it is the record of. A deletion has no name.
     pub(in crate::cluster) name: Option<String>,
-    pub(in crate::cluster) session: Option<StoredSession>,
+    /// The number of a retained value that knows its offset.
+    pub(in crate::cluster) placed_value: Option<u64>,
+    pub(in crate::cluster) session: Option<SessionRecord>,
 }
 
 impl History {
@@ -138,10 +144,23 @@ impl History {
     }
 
     /// The sessions that `__mqtt` has now.
-    pub(in crate::cluster) fn sessions(&self) -> impl Iterator<Item = &StoredSession> {
-        self.tables.values().flat_map(|log| {
-            let newest: BTreeMap<_, _> = log.values().map(|record| (&record.key, &record.session)).collect();
-            newest.into_values().flatten()
+    pub(in crate::cluster) fn sessions(&self) -> impl Iterator<Item = SessionEntry> {
+        let logs = self.tables.values().filter(|log| log.values().any(|record| record.session.is_some()));
+        logs.flat_map(|log| {
+            let mut table = Sessions::default();
+            for (&offset, TableRecord { key, value, .. }) in log {
+                let key = Some(key.clone());
+                // A planted fault changes the keys.
+                let _ = table.replay(&Record {
+                    offset,
+                    time: Timestamp::EPOCH,
+                    key,
+                    value: value.clone(),
+                    headers: vec![],
+                });
+            }
+            table.begin(0);
+            Vec::from_iter(table.all().cloned())
         })
     }
 

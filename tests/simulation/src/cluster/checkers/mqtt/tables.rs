@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use liftbridge_mqtt_state::SessionState;
+use liftbridge_mqtt_state::stored::{Part, PartRecord, SessionRecord};
+
 use super::{History, Verdict};
 
 /// The world marks a late save with this text and the id of its connection, in the field that only operators read.
@@ -9,12 +12,27 @@ pub(in crate::cluster) const LATE_SAVE_MARK: &str = "saved late by ";
 
 /// Only the connection that holds a session changes it.
 pub(super) fn check_fenced(history: &History) -> Verdict {
-    for session in history.tables.values().flat_map(BTreeMap::values).filter_map(|record| record.session.as_ref()) {
-        let holder = &session.opened.connection;
-        if let Some(writer) = session.state.trouble.as_ref().and_then(|text| text.strip_prefix(LATE_SAVE_MARK))
-            && writer != holder.to_string()
-        {
-            return Err(format!("connection {writer} changes a session that {holder} has taken over"));
+    for log in history.tables.values() {
+        let mut holders = BTreeMap::new();
+        for record in log.values() {
+            let (holder, trouble) = match &record.session {
+                Some(SessionRecord::Head(head)) => {
+                    holders.insert(record.key.to_vec(), &head.connection);
+                    continue;
+                }
+                Some(SessionRecord::Part(PartRecord { head, part: Part::Trouble(text), .. })) => {
+                    (holders.get(&head.to_be_bytes()[..]).copied(), Some(text.clone()))
+                }
+                Some(SessionRecord::Whole(whole)) => {
+                    (Some(&whole.opened.connection), SessionState::from(whole.state.clone()).trouble)
+                }
+                _ => continue,
+            };
+            if let Some(writer) = trouble.as_ref().and_then(|text| text.strip_prefix(LATE_SAVE_MARK))
+                && let Some(holder) = holder.filter(|holder| writer != holder.to_string())
+            {
+                return Err(format!("connection {writer} changes a session that {holder} has taken over"));
+            }
         }
     }
     Ok(())
@@ -36,7 +54,7 @@ pub(super) fn check_keys(history: &History) -> Verdict {
 
 /// A session that is not persistent is deleted when its client has gone.
 pub(super) fn check_sessions_ended(history: &History) -> Verdict {
-    let mut clients = history.sessions().map(|session| &session.opened.key.client_id);
-    let leaked = clients.find(|client| history.visitors.contains(*client));
+    let mut clients = history.sessions().map(|session| session.opened().key.client_id.clone());
+    let leaked = clients.find(|client| history.visitors.contains(client));
     leaked.map_or(Ok(()), |client| Err(format!("the session of {client} outlives its connection")))
 }

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use liftbridge_mqtt_state::{RoutedMessage, StoredSession, decode};
+use liftbridge_mqtt_state::OpenSession;
+use liftbridge_mqtt_state::stored::{RetainedRecord, SessionRecord};
 use liftbridge_types::Offset;
 use liftbridge_types::internal_streams::{MQTT_RETAINED, MQTT_SESSIONS};
 
@@ -52,24 +53,46 @@ impl World {
     }
 
     fn on_table_record(&mut self, partition: PartitionKey, seen: &Seen) -> Verdict {
-        let mut record = TableRecord { key: seen.key.clone(), name: None, session: None };
+        let mut record = TableRecord {
+            key: seen.key.clone(),
+            value: seen.value.clone().into(),
+            name: None,
+            placed_value: None,
+            session: None,
+        };
         if self.fleet.fault == Some(MqttFault::FreshKeys) {
             record.key = seen.offset.to_string().into();
         }
         match &seen.value[..] {
             [] => {}
             value if self.stream_of(partition) == MQTT_SESSIONS.name => {
-                let session: StoredSession = decode(value)?;
+                let session = SessionRecord::decode(value).map_err(|error| error.to_string())?;
                 tracing::debug!("{:?} {partition} commits {session:?}", self.now);
-                self.repeat_replaced_save(&session.opened);
-                record.name = Some(session.opened.key.client_id.clone());
+                record.name = Some(match &session {
+                    SessionRecord::Head(head) => {
+                        self.repeat_replaced_save(&head.key, &head.connection, head.replaces.as_ref());
+                        head.key.client_id.clone()
+                    }
+                    SessionRecord::Whole(whole) => {
+                        let OpenSession { key, connection, replaces, .. } = &whole.opened;
+                        self.repeat_replaced_save(key, connection, replaces.as_ref());
+                        key.client_id.clone()
+                    }
+                    SessionRecord::Part(part) => format!("{:?} of {} {}", part.part.key(), part.head, part.checksum),
+                });
                 record.session = Some(session);
             }
-            // The record of a retained message begins with that message.
             value => {
-                let message = decode::<RoutedMessage>(value)?.message;
-                tracing::debug!("{:?} {} retains {:?}", self.now, message.topic, number_of(&message.payload));
-                record.name = Some(message.topic);
+                let retained = RetainedRecord::decode(value).map_err(|error| error.to_string())?;
+                tracing::debug!("{:?} {partition} commits {retained:?}", self.now);
+                record.name = Some(match retained {
+                    RetainedRecord::Value { value, .. } => {
+                        record.placed_value = number_of(&value.routed.message.payload);
+                        value.routed.message.topic
+                    }
+                    RetainedRecord::Unplaced(value) => value.routed.message.topic,
+                    RetainedRecord::Candidate { server, number, .. } => format!("candidate {number} of {server:?}"),
+                });
             }
         }
         self.fleet.history.tables.entry(partition).or_default().insert(seen.offset, record);
@@ -98,7 +121,7 @@ impl World {
             Excuse::Rot => self.transacting.rotted.iter().any(|(_, partition)| is_of_mqtt(partition)),
             Excuse::Unseen => self.unseen.iter().any(is_of_mqtt) || self.fleet.seen.keys().any(has_gap),
             Excuse::WrongClock => self.clocks.were_far_off(),
-            Excuse::RemovedGap => self.fleet.history.sessions().any(|session| session.state.missed > 0),
+            Excuse::RemovedGap => self.fleet.history.sessions().any(|session| session.state().missed > 0),
             _ => false,
         }
     }
@@ -130,7 +153,7 @@ impl Fleet {
             ("MQTT deliveries", deliveries().count()),
             ("MQTT deliveries of retained messages", deliveries().filter(|it| it.is_retained).count()),
             ("MQTT subscriptions", history.subscriptions.len()),
-            ("MQTT sessions with missed messages", history.sessions().filter(|it| it.state.missed > 0).count()),
+            ("MQTT sessions with missed messages", history.sessions().filter(|it| it.state().missed > 0).count()),
             ("MQTT wills stored", history.wills.keys().filter(|it| history.copies.contains_key(it)).count()),
             ("MQTT wills discarded", history.wills.values().filter(|it| is_calm_disconnect(it.ending)).count()),
         ];

@@ -97,7 +97,7 @@ func (sender *publisher) publish(topic string) {
 		sender.awaitOldest()
 	}
 	place := published.Add(1) * stepBytes % poolBytes
-	token := sender.client.Publish(topic, sender.qos, false, pool[place:place+payloadBytes])
+	token := sender.client.Publish(topic, sender.qos, *retain, pool[place:place+payloadBytes])
 	sender.pending = append(sender.pending, token)
 }
 

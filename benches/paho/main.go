@@ -30,20 +30,22 @@ var (
 	address       = flag.String("address", "", "HOST:PORT of the server")
 	serverProcess = flag.Int("server-process", 0, "process id of the server")
 	clientCount   = flag.Int("clients", 100, "publishers of fan-in, subscribers of fan-out, or connections of other steps")
-	messages      = flag.Int("messages", 200, "messages that fan-out and fill publish")
+	messages      = flag.Int("messages", 200, "messages that fan-out, fill and exactly-once publish")
 	duration      = flag.Duration("duration", 2*time.Second, "how long fan-in publishes")
 	keepAlive     = flag.Duration("keep-alive", time.Minute, "keep-alive of the clients, and how long idle measures")
+	retain        = flag.Bool("retain", false, "whether messages have the retain flag")
+	filterCount   = flag.Int("filters", 1, "filters of the session of exactly-once")
 	fleet         = flag.String("fleet", "fleet", "name of the persistent sessions of leave and return")
 )
 
 func main() {
 	flag.Parse()
 	steps := map[string]func() report{"fan-in": fanIn, "fan-out": fanOut, "capacity": capacity, "idle": idle,
-		"publish": publishOnly, "leave": leave, "fill": fill, "return": comeBack}
+		"publish": publishOnly, "leave": leave, "fill": fill, "return": comeBack, "exactly-once": exactlyOnce}
 	step, known := steps[flag.Arg(0)]
 	if !known || *address == "" || *serverProcess == 0 {
 		fmt.Fprintln(os.Stderr, "usage: paho -address HOST:PORT -server-process PID [flags] "+
-			"fan-in|publish|fan-out|capacity|idle|leave|fill|return")
+			"fan-in|publish|fan-out|capacity|idle|leave|fill|return|exactly-once")
 		os.Exit(2)
 	}
 	time.AfterFunc(stepTimeMax, func() { check(fmt.Errorf("the step has not ended within %v", stepTimeMax)) })

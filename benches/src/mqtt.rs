@@ -5,6 +5,7 @@
 
 mod paho;
 mod returning;
+mod storing;
 
 use std::thread;
 
@@ -26,11 +27,13 @@ struct Case {
     measure: fn(&Paho, &Scale) -> Result<Vec<Row>, Failure>,
 }
 
-const CASES: [Case; 4] = [
+const CASES: [Case; 6] = [
     Case { name: "fan-in", measure: fan_in },
     Case { name: "fan-out", measure: fan_out },
     Case { name: "idle", measure: idle },
     Case { name: "return", measure: returning::measure },
+    Case { name: "retained", measure: storing::retained },
+    Case { name: "saves", measure: storing::saves },
 ];
 
 /// Measures the cases whose names contain `filter`.
@@ -40,7 +43,10 @@ const CASES: [Case; 4] = [
 pub fn measure(scale: &Scale, filter: &str) -> Result<Vec<Row>, Failure> {
     let cases: Vec<_> = CASES.iter().filter(|case| case.name.contains(filter)).collect();
     if cases.is_empty() {
-        return Ok(vec![Row::left_out("mqtt", "`--only` matches none of fan-in, fan-out, idle and return")]);
+        return Ok(vec![Row::left_out(
+            "mqtt",
+            "`--only` matches none of fan-in, fan-out, idle, return, retained and saves",
+        )]);
     }
     let paho = Paho::build()?;
     let mut rows = Vec::new();

@@ -129,7 +129,17 @@ impl ServerProcess {
 
     /// Starts a member of a cluster. It joins the cluster of the server at `seed`, or creates a new one.
     pub(crate) fn member(data: &Path, seed: Option<SocketAddr>) -> Result<Self, Failure> {
+        Self::start_member(liftbridged(data)?, seed)
+    }
+
+    /// The same with a listener for MQTT clients.
+    pub(crate) fn mqtt_member(data: &Path, seed: Option<SocketAddr>) -> Result<Self, Failure> {
         let mut command = liftbridged(data)?;
+        command.args(["--mqtt-listen", "127.0.0.1:0"]);
+        Self::start_member(command, seed)
+    }
+
+    fn start_member(mut command: Command, seed: Option<SocketAddr>) -> Result<Self, Failure> {
         command.args(["--cluster-listen", "127.0.0.1:0"]);
         if let Some(seed) = seed {
             command.arg("--join").arg(seed.to_string());

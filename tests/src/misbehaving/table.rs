@@ -103,6 +103,8 @@ pub const ROWS: &[Row] = &[
     Row::new("unreleased messages of QoS 2", &[Mqtt], mqtt::unreleased_messages).slow(),
     Row::new("unread retained messages", &[Mqtt], mqtt::unread_retained_messages).subscribing().slow(),
     Row::new("many shared subscriptions", &[Mqtt], mqtt::many_shared_filters).subscribing().slow(),
+    Row::new("overlapping filters", &[Mqtt], mqtt::overlapping_filters).subscribing().slow(),
+    Row::new("unread shared subscriptions", &[Mqtt], mqtt::unread_shared_messages).subscribing().slow(),
     Row::new("many transactional names", &[Grpc, Kafka], transactions::many_names).slow(),
     Row::new("costly patterns of transactions", &[Kafka], transactions::costly_patterns).causing(Work::Costly),
     Row::new("unread lists", &[Grpc, Http1, Http2, Kafka], administration::lists),

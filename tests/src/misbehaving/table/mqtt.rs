@@ -11,7 +11,7 @@ use crate::misbehaving::site::NOISE_TOPIC;
 /// A will of this size still fits into a CONNECT.
 const PAYLOAD_BYTES: usize = 60 * KIB;
 /// The limits of one session.
-const FILTERS_MAX: usize = 1000;
+const FILTERS_MAX: usize = 10_000;
 const SHARED_FILTERS_MAX: usize = 32;
 const UNRELEASED_MAX: u16 = 1024;
 
@@ -48,6 +48,30 @@ pub(super) fn many_shared_filters(_: &Sender) -> Script {
     Script::new(FEW, [of_mqtt(packets)])
 }
 
+/// Each connection has 1,024 filters that all match one topic, and publishes small messages there.
+pub(super) fn overlapping_filters(_: &Sender) -> Script {
+    let filter = |bits: u16| {
+        let levels = (0..10).map(|index| if bits >> index & 1 == 1 { "/+" } else { "/a" });
+        format!("{NOISE_TOPIC}{}", String::from_iter(levels))
+    };
+    let subscribes = (0..1024).map(|bits| subscribe(bits + 1, filter(bits), Qos::AtMostOnce));
+    let publishes = std::iter::repeat_n(publish(0, Message::new(filter(0), "", Qos::AtMostOnce)), 1000);
+    Script::new(FEW, [of_mqtt(subscribes.chain(publishes))])
+}
+
+/// Each connection has the most shared subscriptions, all of one topic, and reads none of its large messages.
+pub(super) fn unread_shared_messages(sender: &Sender) -> Script {
+    let request = |connection: usize| {
+        let filter = |number| format!("$share/{connection}-{number}/{NOISE_TOPIC}");
+        let subscribes =
+            (1..).take(SHARED_FILTERS_MAX).map(|number| subscribe(number, filter(number), Qos::AtLeastOnce));
+        let message = Message::new(NOISE_TOPIC, lines(900 * KIB), Qos::AtMostOnce);
+        let publishes = std::iter::repeat_n(publish(0, message), sender.scale.backlog_bytes.div_ceil(FEW * 900 * KIB));
+        of_mqtt(subscribes.chain(publishes))
+    };
+    Script::new(FEW, Vec::from_iter((0..FEW).map(request))).deaf()
+}
+
 /// Each message makes the server save a session that has a large will. No PUBREL follows.
 pub(super) fn unreleased_messages(sender: &Sender) -> Script {
     let message = Message::new(NOISE_TOPIC, "x", Qos::ExactlyOnce);
@@ -62,7 +86,7 @@ pub(super) fn unread_retained_messages(sender: &Sender) -> Script {
         let message = Message::new(format!("{NOISE_TOPIC}/{number}"), lines(PAYLOAD_BYTES), Qos::AtMostOnce);
         publish(0, Message { retain: true, ..message })
     });
-    let subscribes = (1..).take(FILTERS_MAX).map(|id| subscribe(id, format!("{NOISE_TOPIC}/+"), Qos::AtMostOnce));
+    let subscribes = (1..=1000).map(|id| subscribe(id, format!("{NOISE_TOPIC}/+"), Qos::AtMostOnce));
     Script::new(FEW, [of_mqtt(publishes.chain(subscribes))]).deaf()
 }
 

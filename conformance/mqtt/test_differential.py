@@ -272,4 +272,5 @@ def test_clients_get_what_mosquitto_gives_them(server, mosquitto_port, full, see
                 else:
                     merged = [list(map(comparable, KnownDifferences.one_copy(it))) for it in (found, expected)]
                     assert merged[0] == merged[1], name
+                    assert len({(it.topic, it.payload, it.properties) for it in found}) == len(found), name
                     assert KnownDifferences.copies_with_ids(found) == KnownDifferences.copies_with_ids(expected), name

@@ -83,15 +83,23 @@ def test_each_subscribe_gets_the_retained_message(server, connect_bare):
     assert [packet.message.payload for packet in client.unread if packet.kind == Kind.PUBLISH] == [b"kept"] * 2
 
 
-def test_a_value_that_is_replaced_before_its_ack_is_not_delivered_twice(server, connect_bare):
+@pytest.mark.parametrize("is_connected", [True, False], ids=["connected", "away"])
+def test_a_value_that_is_replaced_before_its_ack_is_not_delivered_twice(server, connect_bare, is_connected):
     device = connect_bare(server, "device")
     device.publish(Message("t", b"old", 2, retain=True))
     panel = connect_bare(server, "panel")
     panel.subscribe({"t": 2, MARKER.topic: 1})
     panel.expect(Kind.PUBLISH)
-    panel.vanish()
-    device.publish(Message("t", b"new", 2, retain=True), MARKER)
-    assert [it.payload for it in connect_bare(server, "panel").receive_until(MARKER)].count(b"new") == 1
+    if not is_connected:
+        panel.vanish()
+    device.publish(Message("t", b"newer", 2, retain=True), Message("t", b"newest", 2, retain=True))
+    if is_connected:
+        for _ in range(2):
+            panel.expect(Kind.PUBLISH)
+        panel.vanish()
+    device.publish(MARKER)
+    payloads = [it.payload for it in connect_bare(server, "panel").receive_until(MARKER)]
+    assert payloads in ([b"old", b"newer", b"newest"], [b"newer", b"newest"])
 
 
 @pytest.mark.parametrize("command", [["truncate", "--before", "end"], ["delete"]], ids=lambda it: it[0])

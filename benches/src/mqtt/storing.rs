@@ -29,7 +29,7 @@ pub(super) fn retained(paho: &Paho, scale: &Scale) -> Result<Vec<Row>, Failure> 
             Ok(report.published / report.publish_seconds)
         };
         let [plain, retained] = medians(scale.rounds.max(1), || Ok([rate(false)?, rate(true)?]))?;
-        let name = format!("mqtt: retained, QoS 1, {PUBLISHERS} publishers, {server_count} servers, beside plain");
+        let name = format!("mqtt: retained, QoS 1, {PUBLISHERS} publishers, cluster of {server_count}, beside plain");
         rows.push(Row::new(name, retained, Unit::MessagesPerSecond).beside(plain).bound(Bound::AtLeast(0.5)));
     }
     Ok(rows)
@@ -49,6 +49,9 @@ pub(super) fn saves(paho: &Paho, _: &Scale) -> Result<Vec<Row>, Failure> {
             session_log_bytes(&data)
         };
         let bytes = growth_by(EXACTLY_ONCE_MESSAGES)?.saturating_sub(growth_by(0)?);
+        if bytes == 0 {
+            return Err("the logs of `__mqtt` have not grown".into());
+        }
         let kibibytes = to_f64(bytes) / f64::from(2 * EXACTLY_ONCE_MESSAGES) / 1024.0;
         let name = format!("mqtt: saves, session with {filters} filters, for each message with QoS 2");
         rows.push(Row::new(name, kibibytes, Unit::Kibibytes).bound(Bound::AtMost(1.0)));

@@ -84,6 +84,14 @@ impl Window {
         self.unsent.front()
     }
 
+    /// Where the streams have the messages that are not sent yet.
+    pub fn unsent_places(&self) -> impl Iterator<Item = PartitionOffset> {
+        self.unsent.iter().filter_map(|message| match message.source {
+            Some(Source::Log(place)) => Some(place),
+            _ => None,
+        })
+    }
+
     /// Notes that [`Self::next_unsent`] is sent.
     pub fn on_sent(&mut self) {
         self.sent.extend(self.unsent.pop_front());

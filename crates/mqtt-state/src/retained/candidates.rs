@@ -14,8 +14,8 @@ use crate::position::{EpochOffset, PartitionKey, PartitionOffset};
 use crate::session::ServerRun;
 use crate::stored::RetainedRecord;
 
-/// A server gives up an append after 10 s. If it has not reported by this time, its report is lost.
-const REPORT_TIME: Millis = 15_000;
+/// If a server has not reported by this time, its report may be lost. The search must end while readers still wait.
+const REPORT_TIME: Millis = 2000;
 /// An append may still be on its way when the log is searched. So the search is repeated for this long.
 const SEARCH_TIME: Millis = 120_000;
 const SEARCH_PAUSE: Millis = 1000;
@@ -66,14 +66,14 @@ pub(super) struct Row {
     pub(super) value: Value,
     search_at: Millis,
     /// When a search has first missed it.
-    missed_at: Option<Millis>,
+    pub(super) missed_at: Option<Millis>,
     /// When this machine has got it.
     known_since: Millis,
 }
 
 impl Row {
     pub(super) fn holds_readers(&self, now: Millis) -> bool {
-        self.missed_at.is_none() && now < self.known_since.saturating_add(READERS_WAIT_MAX)
+        now < self.known_since.saturating_add(READERS_WAIT_MAX)
     }
 }
 

@@ -4,6 +4,7 @@
 //! the others from the stream. If it got 2 from here, it would see the value go back [MQTT-4.6.0-5].
 
 use super::Retained;
+use super::candidates::Row;
 use super::values::Value;
 use crate::calls::{ReadRetained, RetainedPage};
 
@@ -26,6 +27,16 @@ impl ReadRetained {
         if prefix == self.filter.pattern() { topic == prefix } else { topic.starts_with(prefix) }
     }
 
+    /// Whether a candidate may be in the log before the subscriber's position.
+    fn may_have_passed(&self, candidate: &Row) -> bool {
+        if candidate.missed_at.is_none() {
+            return !self.is_yet_to_come(&candidate.value);
+        }
+        // A search has read the present log up to its place.
+        let Some(place) = candidate.value.place else { return false };
+        self.positions.get(&place.partition).is_some_and(|position| position.offset > place.at.offset)
+    }
+
     /// Whether the subscriber will get this message from its stream. Under a later leader, the log may have lost it.
     fn is_yet_to_come(&self, value: &Value) -> bool {
         let Some(place) = value.place else { return false };
@@ -45,7 +56,7 @@ impl Retained {
         let candidates = self.candidates.from(read.first_topic()).take_while(|row| read.reaches(row.value.topic()));
         candidates
             .filter(|row| row.holds_readers(self.now) && row.value.change <= turn.0)
-            .any(|row| !read.is_yet_to_come(&row.value) && read.filter.matches(row.value.topic()))
+            .any(|row| read.may_have_passed(row) && read.filter.matches(row.value.topic()))
     }
 
     pub(super) fn read(&self, read: &ReadRetained) -> RetainedPage {

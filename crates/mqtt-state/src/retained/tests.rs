@@ -170,7 +170,7 @@ fn the_log_is_searched_for_the_candidates_of_a_lost_server() {
         assert!(retained.due_searches(|_| false).is_empty());
         assert_eq!(retained.due_searches(|_| true)[&partition(7, 0)].start, Offset::new(5));
         retained.on_searched(&id(1), finding);
-        assert!(!retained.must_wait(&read_at(at(3, 100)), retained.turn_to_read()));
+        assert!(!retained.must_wait(&read_at(at(4, 9)), retained.turn_to_read()));
         assert_eq!(newest(&retained), [expected]);
     }
 }
@@ -185,6 +185,7 @@ fn a_candidate_that_a_search_has_missed_can_still_be_stored_for_a_while() {
         retained
     };
     let mut retained = missed();
+    assert!(retained.must_wait(&read_at(at(3, 10)), retained.turn_to_read()));
     retained.pass_time(1000);
     assert_eq!(retained.due_searches(|_| false)[&partition(7, 0)].start, Offset::new(9));
     report(&mut retained, 1, stored(9));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, OptionFuture};
 use liftbridge_auth::Limit;
 use liftbridge_gate::{Caller, Delay, Meter};
-use liftbridge_mqtt_state::{Filter, MqttError, PacketId, Positions, ReadRetained, RetainedPage, SessionState};
+use liftbridge_mqtt_state::{Filter, MqttError, PacketId, Positions, ReadRetained, RetainedPage, SessionState, Window};
 use liftbridge_queues::Verdict;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::Instant;
@@ -146,7 +146,7 @@ impl Deliveries {
 impl Resources {
     pub(super) fn read_retained(&mut self, filter: Filter, after: String, state: &SessionState) {
         let starts = state.subscriptions.get(&filter).map(|subscription| subscription.starts.clone());
-        let reading = self.retained_page(filter, after, &starts.unwrap_or_default());
+        let reading = self.retained_page(filter, after, &starts.unwrap_or_default(), &state.window);
         self.deliveries.reading = Some(Box::pin(async move { Read::Retained(reading.await) }));
     }
 
@@ -157,7 +157,7 @@ impl Resources {
                 Box::pin(async move { Read::Again(reading.await.map(|it| it.map(|it| Box::new(it.delivery.clone())))) })
             }
             Stale::Retained(topic) => {
-                let reading = self.retained_page(topic, String::new(), &state.furthest_offsets());
+                let reading = self.retained_page(topic, String::new(), &state.furthest_offsets(), &state.window);
                 let now = self.now();
                 let first =
                     move |mut page: RetainedPage| Delivery::new(page.messages.pop()?.message, now).map(Box::new);
@@ -166,16 +166,21 @@ impl Resources {
         });
     }
 
-    /// A new filter gets nothing from the streams before its `starts`, even if the session is not there yet.
+    /// A new filter gets nothing from the streams before its `starts`, even if the session is not there yet. And
+    /// the messages that the window has yet to repeat come later, although the positions are past them.
     fn retained_page(
         &self,
         filter: Filter,
         after: String,
         starts: &Positions,
+        window: &Window,
     ) -> impl Future<Output = Result<RetainedPage, MqttError>> + Send + use<> {
         let mut positions = self.subscriber.positions_with_epochs();
         for (key, position) in &mut positions {
             position.offset = position.offset.max(starts.get(key).copied().unwrap_or_default());
+        }
+        for place in window.unsent_places() {
+            positions.entry(place.partition).and_modify(|position| position.offset = position.offset.min(place.offset));
         }
         let read = ReadRetained { filter, after, positions };
         let context = Arc::clone(&self.context);

@@ -139,9 +139,8 @@ impl Subscriber {
         let ends = self.on_ends(answers);
         self.later.extend(&ends.committed);
         self.follow(&partitions);
-        let mut awaited = self.lagging_tails.take().map(|(awaited, _)| awaited).unwrap_or_default();
-        awaited.extend(&ends.committed);
-        self.lagging_tails = Some((awaited, Instant::now() + TAIL_LAG_TIME));
+        let (awaited, _) = self.lagging_tails.get_or_insert_with(|| (Positions::new(), Instant::now() + TAIL_LAG_TIME));
+        awaited.extend(ends.committed.iter().filter(|(key, _)| self.mailbox.is_at_tail(**key)));
         Ok(ends)
     }
 

@@ -1,6 +1,6 @@
 //! Rules about retained topics. Each has one publisher.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{Delivery, History, Verdict};
@@ -69,6 +69,13 @@ pub(super) fn check_table_follows_log(history: &History) -> Verdict {
     for (&number, copies) in history.copies.iter().filter(|(number, _)| history.sent[number].message.retain) {
         let places = copies.iter().map(|copy| ((copy.partition, copy.offset), number));
         last_in_log.entry(history.topic(number)).or_default().extend(places);
+    }
+    let newest_names = history.tables.values().flat_map(|log| {
+        BTreeMap::from_iter(log.values().map(|record| (&record.key, record.name.as_deref()))).into_values().flatten()
+    });
+    let names = BTreeSet::from_iter(newest_names);
+    if let Some(topic) = last_in_log.keys().find(|topic| !names.contains(*topic)) {
+        return Err(format!("the log has a retained message for {topic}, and the table has none"));
     }
     let newest_records = history.tables.values().flat_map(|log| {
         BTreeMap::from_iter(log.values().map(|record| (&record.key, record.placed_value))).into_values().flatten()

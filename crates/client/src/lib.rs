@@ -112,8 +112,8 @@ pub use idempotence::{Lost, PartitionProducers, ProducerInfo};
 pub use kafka_groups::KafkaGroupInfo;
 pub use liftbridge_auth::{
     AccessMode, Action, ActionSet, Holder as QuotaHolder, InvalidHolder, InvalidPassword, InvalidRule, InvalidVerifier,
-    Kind as ResourceKind, Limit as QuotaLimit, Member as RoleMember, Named, Network, Password, Quota, Resource, Rule,
-    Scope as RuleScope, Target as RuleTarget, UserWrite, Verifiers,
+    Kind as ResourceKind, Limit as QuotaLimit, Member as RoleMember, Named, Network, Password, Placeholder, Quota,
+    Resource, Rule, Scope as RuleScope, Target as RuleTarget, UserWrite, Verifiers,
 };
 pub use liftbridge_commitlog::{OpenBatch, RecordView, RecordViews};
 pub use liftbridge_types::{

@@ -13,6 +13,7 @@ use super::subjects;
 
 /// A token of a subject that stands for something else for each client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Placeholder {
     /// `{user}` is the name with which the client has logged in.
     User,
@@ -200,6 +201,11 @@ impl Rule {
             None if self.actions.is_empty() => Err(InvalidRule::NoAction),
             None => Ok(self),
         }
+    }
+
+    /// Whether its subject has the token `{user}`.
+    pub fn has_user_token(&self) -> bool {
+        self.has_placeholder(Placeholder::User)
     }
 
     /// Whether its subject has this token, as in `sensors.{user}.>`.

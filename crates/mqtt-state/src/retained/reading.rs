@@ -3,6 +3,8 @@
 //! Example: a topic gets 0, then a client subscribes, and the topic gets 1 and 2. The client must get 0 from here, and
 //! the others from the stream. If it got 2 from here, it would see the value go back [MQTT-4.6.0-5].
 
+use liftbridge_coordinator::Millis;
+
 use super::Retained;
 use super::candidates::Row;
 use super::values::Value;
@@ -11,6 +13,8 @@ use crate::calls::{ReadRetained, RetainedPage};
 /// A page ends when it has this many bytes, or has looked at this many topics.
 const PAGE_BYTES: usize = 64 * 1024;
 const PAGE_TOPICS: usize = 4096;
+/// A value has the epoch from before its append. If it is this young, a later leader may have appended it.
+const APPEND_TIME_MAX: Millis = 30_000;
 
 /// The moment at which a read has arrived. Later candidates are after its positions.
 #[derive(Clone, Copy, Debug)]
@@ -28,9 +32,9 @@ impl ReadRetained {
     }
 
     /// Whether a candidate may be in the log before the subscriber's position.
-    fn may_have_passed(&self, candidate: &Row) -> bool {
+    fn may_have_passed(&self, candidate: &Row, now: Millis) -> bool {
         if candidate.missed_at.is_none() {
-            return !self.is_yet_to_come(&candidate.value);
+            return !self.is_yet_to_come(&candidate.value, now);
         }
         // A search has read the present log up to its place.
         let Some(place) = candidate.value.place else { return false };
@@ -38,10 +42,11 @@ impl ReadRetained {
     }
 
     /// Whether the subscriber will get this message from its stream. Under a later leader, the log may have lost it.
-    fn is_yet_to_come(&self, value: &Value) -> bool {
+    fn is_yet_to_come(&self, value: &Value, now: Millis) -> bool {
         let Some(place) = value.place else { return false };
         let Some(position) = self.positions.get(&place.partition) else { return false };
-        place.at.offset >= position.offset && place.at.epoch >= position.epoch
+        let is_young = now < value.stored_at.saturating_add(APPEND_TIME_MAX);
+        place.at.offset >= position.offset && (place.at.epoch >= position.epoch || is_young)
     }
 }
 
@@ -56,7 +61,7 @@ impl Retained {
         let candidates = self.candidates.from(read.first_topic()).take_while(|row| read.reaches(row.value.topic()));
         candidates
             .filter(|row| row.holds_readers(self.now) && row.value.change <= turn.0)
-            .any(|row| read.may_have_passed(row) && read.filter.matches(row.value.topic()))
+            .any(|row| read.may_have_passed(row, self.now) && read.filter.matches(row.value.topic()))
     }
 
     pub(super) fn read(&self, read: &ReadRetained) -> RetainedPage {
@@ -80,10 +85,10 @@ impl Retained {
 
     /// `None` if the value is forgotten already. The subscriber then begins with the next one from the stream.
     fn value_for<'a>(&'a self, read: &ReadRetained, newest: &'a Value) -> Option<&'a Value> {
-        if !read.is_yet_to_come(newest) {
+        if !read.is_yet_to_come(newest, self.now) {
             return Some(newest);
         }
-        let earlier = self.values.replaced(newest.topic()).filter(|value| !read.is_yet_to_come(value));
+        let earlier = self.values.replaced(newest.topic()).filter(|value| !read.is_yet_to_come(value, self.now));
         earlier.max_by_key(|value| value.place.map(|place| (place.partition.stream, place.at.offset)))
     }
 }

@@ -111,6 +111,8 @@ fn a_subscriber_gets_the_value_from_before_its_position() {
     assert_eq!(payloads_at(&retained, at(3, 7)), ["1"]);
     retained.pass_time(1000);
     assert_eq!(payloads_at(&retained, at(3, 7)), [""; 0], "it gets 2 from the stream");
+    assert_eq!(payloads_at(&retained, at(4, 7)), [""; 0], "a later leader may have appended 2");
+    retained.pass_time(30_000);
     assert_eq!(payloads_at(&retained, at(4, 7)), ["2"], "the log of a later leader may lack 2");
 }
 

@@ -12,6 +12,7 @@ use crate::broker::{Broker, OwnStreamCalls};
 use crate::node::Node;
 use crate::publish::Burst;
 use crate::schemas::Checked;
+use crate::streams::forwarding_queue::Origin;
 use crate::streams::{CURSORS, InternalStream, LocalPartition, LocalStream};
 
 impl OwnStreamCalls<'_> {
@@ -114,7 +115,7 @@ impl LedLog for OwnLog {
                 }
                 // Without a broker, the dropped replies tell of an unknown outcome.
                 if let Some(node) = self.node.upgrade() {
-                    burst.hand_over(&Broker::of(node), &self.partition, Some(self.epoch)).await;
+                    burst.hand_over(&Broker::of(node), &self.partition, Origin::Coordinator(self.epoch)).await;
                 }
             }
             outcomes
@@ -129,7 +130,9 @@ impl LedLog for OwnLog {
             let rest = (messages.len() > 0).then(|| messages.collect());
             let (broker, (reply, outcome)) = (self.node.upgrade().map(Broker::of), PublishReply::one());
             let burst = Burst::of(None, Checked::exempt(Publish { rest, is_from_server: true, ..request }), reply);
-            burst.hand_over(&broker.ok_or(PublishError::Closed)?, &self.partition, Some(self.epoch)).await;
+            burst
+                .hand_over(&broker.ok_or(PublishError::Closed)?, &self.partition, Origin::Coordinator(self.epoch))
+                .await;
             outcome.await.unwrap_or(Err(PublishError::Closed)).map(drop)
         })
     }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use liftbridge_auth::Owner;
 use liftbridge_partition::{AdmissionPermit, Handover, Publish, PublishError, PublishReply, cost_bytes};
-use liftbridge_types::LeaderEpoch;
 
 use crate::broker::Broker;
 use crate::schemas::Checked;
+use crate::streams::forwarding_queue::Origin;
 use crate::streams::{LocalPartition, Purpose};
 
 /// The number of messages after which a burst is handed over, even if more are at hand.
@@ -18,7 +18,7 @@ pub(crate) const BURST_BYTES_MAX: usize = 128 * 1024;
 
 /// Messages on their way to one partition.
 ///
-/// The messages may come `under` a leadership of this broker. If that leadership is over, they are refused with
+/// Their [`Origin`] may bind them to a leadership of this broker. If that leadership is over, they are refused with
 /// [`PublishError::NotLeader`]. Otherwise they go to the broker that leads the partition when they are handed over.
 #[derive(Debug, Default)]
 pub(crate) struct Burst {
@@ -89,7 +89,7 @@ impl Burst {
         &mut self,
         broker: &Broker,
         partition: &Arc<LocalPartition>,
-        under: Option<LeaderEpoch>,
+        origin: Origin,
     ) -> Option<Self> {
         if self.messages.is_empty() {
             return None;
@@ -97,19 +97,14 @@ impl Burst {
         if let Some(permit) =
             broker.node.replicas.host.admission().try_acquire_cost(self.owner.as_ref(), self.cost_bytes)
         {
-            self.pass_on(broker, partition, under, &permit);
+            self.pass_on(broker, partition, origin, &permit);
         }
         (!self.messages.is_empty() || self.is_held).then(|| std::mem::take(self))
     }
 
     /// Hands the messages over. Waits for admission first, and then for the partition to be resumed if it is paused.
-    pub(crate) async fn hand_over(
-        mut self,
-        broker: &Broker,
-        partition: &Arc<LocalPartition>,
-        under: Option<LeaderEpoch>,
-    ) {
-        self.admit(broker, partition, under).await;
+    pub(crate) async fn hand_over(mut self, broker: &Broker, partition: &Arc<LocalPartition>, origin: Origin) {
+        self.admit(broker, partition, origin).await;
         if self.is_held {
             broker.publishing().resume_for_held(Arc::clone(partition)).await;
         }
@@ -117,27 +112,21 @@ impl Burst {
 
     /// Waits for admission and hands the messages over. If the partition [holds](Self::is_held) some of them, the
     /// caller has to resume it.
-    pub(crate) async fn admit(&mut self, broker: &Broker, partition: &Arc<LocalPartition>, under: Option<LeaderEpoch>) {
+    pub(crate) async fn admit(&mut self, broker: &Broker, partition: &Arc<LocalPartition>, origin: Origin) {
         if !self.messages.is_empty() {
             // A publisher that gives up while it waits here has handed nothing over. Its reply says `Closed`.
             let permit = broker.node.replicas.host.admission().acquire_cost(self.owner.as_ref(), self.cost_bytes).await;
-            self.pass_on(broker, partition, under, &permit);
+            self.pass_on(broker, partition, origin, &permit);
         }
     }
 
-    fn pass_on(
-        &mut self,
-        broker: &Broker,
-        partition: &Arc<LocalPartition>,
-        under: Option<LeaderEpoch>,
-        permit: &AdmissionPermit,
-    ) {
+    fn pass_on(&mut self, broker: &Broker, partition: &Arc<LocalPartition>, origin: Origin, permit: &AdmissionPermit) {
         self.cost_bytes = 0;
         if self.has_delays {
             self.check_delays(broker);
         }
         let entering = partition.enter();
-        if under.is_some_and(|epoch| !partition.is_led_here_under(epoch)) {
+        if origin.leadership().is_some_and(|epoch| !partition.is_led_here_under(epoch)) {
             return self.refuse(&PublishError::NotLeader);
         }
         match entering.replica(Purpose::Publish, &broker.node.member) {
@@ -147,7 +136,7 @@ impl Burst {
             }
             Err(PublishError::NotLeader) => {
                 for (request, reply) in self.messages.drain(..) {
-                    broker.publishing().forward_admitted(partition, request, reply, permit.clone(), under);
+                    broker.publishing().forward_admitted(partition, request, reply, permit.clone(), origin);
                 }
             }
             Err(refusal) => self.refuse(&refusal),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use liftbridge_auth::Owner;
 use liftbridge_partition::PublishReply;
-use liftbridge_types::{LeaderEpoch, Subject};
+use liftbridge_types::Subject;
 
 use crate::broker::Broker;
 use crate::publish::burst::{BURST_BYTES_MAX, BURST_MESSAGES_MAX, Burst};
@@ -14,6 +14,7 @@ use crate::publish::publisher::Waiting;
 use crate::requests::SubjectMessage;
 use crate::schemas::{NotPassed, SchemaChecker};
 use crate::streams::LocalPartition;
+use crate::streams::forwarding_queue::Origin;
 
 /// The number of partitions with a burst after which all bursts are handed over.
 const PARTITIONS_MAX: usize = 64;
@@ -35,8 +36,7 @@ pub(crate) struct Bursts {
 struct PartitionBurst {
     partition: Arc<LocalPartition>,
     stream: Arc<str>,
-    /// The only leadership under which the messages may be stored; `None` = any.
-    under: Option<LeaderEpoch>,
+    origin: Origin,
     messages: Burst,
     /// Their checks, once they are looked up. `Some(None)` = the stream has none.
     checker: Option<Option<SchemaChecker>>,
@@ -50,25 +50,21 @@ impl Bursts {
 
     /// Takes in a message that was published on the subject `on`. Drops it if the partition does not store messages
     /// from its subject at the moment. `reply` makes the answer to the publisher.
-    ///
-    /// With `under` = `None`, the message goes to the broker that leads the partition when it is handed over.
-    /// Otherwise it came through the subscription that this broker has while it leads under that epoch. The next
-    /// leader gets its own copy, so once this leadership is over the message is refused with `NotLeader`.
     #[inline]
     pub(crate) fn add(
         &mut self,
         owner: Option<&Owner>,
         partition: &Arc<LocalPartition>,
         on: &Subject,
-        under: Option<LeaderEpoch>,
+        origin: Origin,
         message: SubjectMessage<'_>,
         reply: impl FnOnce() -> PublishReply,
     ) {
         let position =
-            self.bursts.iter().position(|burst| Arc::ptr_eq(&burst.partition, partition) && burst.under == under);
+            self.bursts.iter().position(|burst| Arc::ptr_eq(&burst.partition, partition) && burst.origin == origin);
         let position = position.unwrap_or_else(|| {
             let (partition, stream) = (Arc::clone(partition), Arc::from(partition.route().stream.as_str()));
-            self.bursts.push(PartitionBurst { partition, stream, under, messages: Burst::default(), checker: None });
+            self.bursts.push(PartitionBurst { partition, stream, origin, messages: Burst::default(), checker: None });
             self.bursts.len() - 1
         });
         let Some(burst) = self.bursts.get_mut(position) else { return };
@@ -80,7 +76,7 @@ impl Bursts {
         let arrived_on = (partition.subject() != on).then(|| on.clone());
         let publish = message.into_publish(Arc::clone(&burst.stream), partition.route().partition, arrived_on);
         self.message_count += 1;
-        let parked = self.parked.iter().rfind(|it| Arc::ptr_eq(&it.partition, partition) && it.under == under);
+        let parked = self.parked.iter().rfind(|it| Arc::ptr_eq(&it.partition, partition) && it.origin == origin);
         let unparked = match parked {
             Some(parked) => parked.add(publish, reply()),
             None => Some((publish, reply())),
@@ -96,7 +92,8 @@ impl Bursts {
                 let earlier = std::mem::take(&mut burst.messages);
                 return self.parked.push(Parking::begin(
                     &self.broker,
-                    (partition, under),
+                    partition,
+                    origin,
                     earlier,
                     owner,
                     (publish, reply),
@@ -122,10 +119,10 @@ impl Bursts {
         }
         (self.message_count, self.cost_bytes) = (0, 0);
         let mut late = Vec::new();
-        for PartitionBurst { partition, under, messages, checker, .. } in &mut self.bursts {
+        for PartitionBurst { partition, origin, messages, checker, .. } in &mut self.bursts {
             *checker = None;
-            if let Some(messages) = messages.hand_over_now(&self.broker, partition, *under) {
-                late.push((Arc::clone(partition), *under, messages));
+            if let Some(messages) = messages.hand_over_now(&self.broker, partition, *origin) {
+                late.push((Arc::clone(partition), *origin, messages));
             }
         }
         if self.bursts.len() >= PARTITIONS_MAX {
@@ -138,8 +135,8 @@ impl Bursts {
         }
         let broker = self.broker.clone();
         Some(Waiting::on(async move {
-            for (partition, under, messages) in late {
-                messages.hand_over(&broker, &partition, under).await;
+            for (partition, origin, messages) in late {
+                messages.hand_over(&broker, &partition, origin).await;
             }
             for parked in full {
                 parked.room().await;

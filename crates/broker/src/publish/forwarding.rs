@@ -14,7 +14,7 @@
 //!
 //! Each leader subscribes to the subjects of its partitions. So a message that came through a subscription of this
 //! broker is not forwarded: the next leader already has its own copy. Only a message that came before another
-//! leader was asked for is forwarded.
+//! leader was asked for is forwarded. What a coordinator writes is never forwarded.
 //!
 //! One task at a time takes messages out of the queue and hands them over. With two, messages taken first could
 //! arrive second.
@@ -23,14 +23,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_partition::{AdmissionPermit, Publish, PublishError, PublishReply};
-use liftbridge_types::LeaderEpoch;
 use tokio::time::Instant;
 
 use crate::broker::{Broker, PublishCalls};
 use crate::cluster::{CATCHING_UP_TIMEOUT, CallTimeout};
 use crate::node::Node;
 use crate::streams::LocalPartition;
-use crate::streams::forwarding_queue::{Attempt, QueuedMessage, RETRY};
+use crate::streams::forwarding_queue::{Attempt, Origin, QueuedMessage, RETRY};
 
 /// How long a message waits for a leader if its publisher does not say how long it waits for the answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,20 +41,20 @@ const LAST_ANSWERS_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl PublishCalls<'_> {
     /// Puts an admitted message into the queue for the leader of its partition, behind earlier messages. A message
-    /// that came `under` a leadership of this broker is refused if that leadership is over. Never waits.
+    /// that is bound to a leadership of this broker is refused if that leadership is over. Never waits.
     pub(crate) fn forward_admitted(
         self,
         partition: &Arc<LocalPartition>,
         request: Publish,
         reply: PublishReply,
         permit: AdmissionPermit,
-        under: Option<LeaderEpoch>,
+        origin: Origin,
     ) {
         // The leader has to know the client of a transaction, and a forwarded message carries no identity.
         if request.is_transactional {
             return reply.answer(Err(PublishError::NotLeader));
         }
-        let reply = if under.is_none() { self.naming_the_missing(reply) } else { reply };
+        let reply = if origin == Origin::Publisher { self.naming_the_missing(reply) } else { reply };
         // No leader that this server reaches will come in time, and the publisher can try another server meanwhile.
         let is_reached = |leader| self.node.member.contact.link_to(&leader).is_some();
         let is_only_here = || partition.replica().is_some_and(|replica| !replica.is_replicated());
@@ -64,7 +63,7 @@ impl PublishCalls<'_> {
         }
         let end =
             self.broker.end_of(if matches!(self.broker.timeout, CallTimeout::Unset) { TIMEOUT } else { TIMEOUT_MAX });
-        let held = QueuedMessage { request, reply, permit, under, end };
+        let held = QueuedMessage { request, reply, permit, origin, end };
         let is_leading = partition.leading_replica().is_some_and(|replica| !replica.is_lapsed());
         match partition.forwarding().enter(held, is_leading) {
             Ok(()) => self.move_line(partition),
@@ -167,7 +166,7 @@ impl PublishCalls<'_> {
 mod tests {
     use liftbridge_auth::Authorized;
     use liftbridge_commitlog::MemoryVolume;
-    use liftbridge_types::{BrokerId, Offset, SettingOverrides, StreamName, Subject};
+    use liftbridge_types::{BrokerId, LeaderEpoch, Offset, SettingOverrides, StreamName, Subject};
 
     use super::*;
     use crate::config::BrokerConfig;

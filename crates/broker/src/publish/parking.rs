@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use liftbridge_auth::Owner;
 use liftbridge_partition::{Publish, PublishError, PublishReply, cost_bytes};
-use liftbridge_types::LeaderEpoch;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -13,6 +12,7 @@ use tokio::time::Instant;
 use crate::broker::Broker;
 use crate::publish::burst::Burst;
 use crate::streams::LocalPartition;
+use crate::streams::forwarding_queue::Origin;
 
 /// The most bytes that wait, and how long they wait for the registry.
 const BYTES_MAX: usize = 1024 * 1024;
@@ -22,8 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(super) struct Parking {
     pub(super) partition: Arc<LocalPartition>,
-    /// See [`Burst`].
-    pub(super) under: Option<LeaderEpoch>,
+    pub(super) origin: Origin,
     owner: Option<Owner>,
     /// `None` once the task has ended.
     messages: Mutex<Option<Vec<(Publish, PublishReply)>>>,
@@ -36,7 +35,8 @@ impl Parking {
     /// Begins with this message. `earlier` is handed over before it.
     pub(super) fn begin(
         broker: &Broker,
-        (partition, under): (&Arc<LocalPartition>, Option<LeaderEpoch>),
+        partition: &Arc<LocalPartition>,
+        origin: Origin,
         earlier: Burst,
         owner: Option<&Owner>,
         first: (Publish, PublishReply),
@@ -46,7 +46,7 @@ impl Parking {
         let is_stalled = watch::Sender::new(false);
         let parking = Arc::new(Self {
             partition: Arc::clone(partition),
-            under,
+            origin,
             owner: owner.cloned(),
             messages,
             bytes,
@@ -73,10 +73,14 @@ impl Parking {
         self.messages.lock().is_none()
     }
 
+    fn is_from_subscription(&self) -> bool {
+        matches!(self.origin, Origin::Subscription(_))
+    }
+
     /// One task brings the messages of all partitions from an attached server. It waits for checks, but not for a
     /// registry that does not answer.
     fn refuses(&self) -> bool {
-        self.under.is_some() && *self.is_stalled.borrow()
+        self.is_from_subscription() && *self.is_stalled.borrow()
     }
 
     /// Whether its sender has to wait for [`Self::room`].
@@ -89,12 +93,12 @@ impl Parking {
         tokio::select! {
             biased;
             _ = bytes.wait_for(|bytes| *bytes < BYTES_MAX) => {}
-            _ = is_stalled.wait_for(|is_stalled| *is_stalled), if self.under.is_some() => {}
+            _ = is_stalled.wait_for(|is_stalled| *is_stalled), if self.is_from_subscription() => {}
         }
     }
 
     async fn run(self: Arc<Self>, broker: Broker, earlier: Burst) {
-        earlier.hand_over(&broker, &self.partition, self.under).await;
+        earlier.hand_over(&broker, &self.partition, self.origin).await;
         while let Some(messages) = self.take() {
             // These came before the registry is asked, so one answer holds for all of them.
             let mut checker = broker.publishing().checker_of(&self.partition, self.owner.as_ref());
@@ -109,11 +113,11 @@ impl Parking {
                     Err(refusal) => reply.answer(Err(refusal)),
                 }
                 if burst.is_full() {
-                    std::mem::take(&mut burst).hand_over(&broker, &self.partition, self.under).await;
+                    std::mem::take(&mut burst).hand_over(&broker, &self.partition, self.origin).await;
                     burst.belongs_to(self.owner.as_ref());
                 }
             }
-            burst.hand_over(&broker, &self.partition, self.under).await;
+            burst.hand_over(&broker, &self.partition, self.origin).await;
             self.bytes.send_modify(|bytes| *bytes -= cost);
         }
     }

@@ -20,6 +20,7 @@ use crate::publish::sent_stamp::{SentStamp, with_owner};
 use crate::publish::subject_reply::SubjectReply;
 use crate::requests::{PublishToSubject, SubjectMessage};
 use crate::schemas::SchemaChecker;
+use crate::streams::forwarding_queue::Origin;
 use crate::streams::{LocalPartition, LocalStream, Purpose, Target};
 
 /// The expected offset of a message published to a subject, for streams with optimistic concurrency control. The
@@ -94,7 +95,7 @@ impl PublishCalls<'_> {
             }
             None => reply,
         };
-        Burst::of(owner.as_ref(), checked, reply).hand_over(self.broker, &target.partition, None).await;
+        Burst::of(owner.as_ref(), checked, reply).hand_over(self.broker, &target.partition, Origin::Publisher).await;
     }
 
     /// Publishes a message that another server forwards. This server does not forward it again. The other server
@@ -222,7 +223,7 @@ impl PublishCalls<'_> {
                     continue;
                 }
             };
-            burst.admit(self.broker, partition, None).await;
+            burst.admit(self.broker, partition, Origin::Publisher).await;
             if burst.is_held() {
                 holding.push(Arc::clone(partition));
             }

@@ -15,6 +15,7 @@ use crate::publish::burst::Burst;
 use crate::publish::relay::OtherReceivers;
 use crate::publish::sent_stamp::{SentStamp, with_owner};
 use crate::schemas::{Checked, NotPassed, SchemaChecker};
+use crate::streams::forwarding_queue::Origin;
 use crate::streams::{Purpose, Target};
 
 /// Work that must end before the publisher may go on: admission of its messages, or the resumption of a paused
@@ -177,9 +178,9 @@ impl Publisher {
     pub fn hand_over(&mut self) -> Option<Waiting> {
         (self.checked, self.checker) = (None, None);
         let partition = self.target.take()?.partition;
-        let late = self.burst.hand_over_now(&self.broker, &partition, None)?;
+        let late = self.burst.hand_over_now(&self.broker, &partition, Origin::Publisher)?;
         let broker = self.broker.clone();
-        Some(Waiting::on(async move { late.hand_over(&broker, &partition, None).await }))
+        Some(Waiting::on(async move { late.hand_over(&broker, &partition, Origin::Publisher).await }))
     }
 
     /// Frees the memory that earlier bursts needed.

@@ -13,6 +13,7 @@ use crate::broker::Broker;
 use crate::publish::bursts::Bursts;
 use crate::publish::publisher::Waiting;
 use crate::requests::SubjectMessage;
+use crate::streams::forwarding_queue::Origin;
 use crate::streams::{LocalPartition, Subjects};
 
 /// How many subjects are remembered with their subscribers. When there are more, all are forgotten and looked up
@@ -90,10 +91,11 @@ impl SubjectPublisher {
         };
         let (last, others) = reached.split_last()?;
         for partition in others {
-            self.bursts
-                .add(owner.as_ref(), partition, &route.subject, None, message.clone(), || reply_of(partition.route()));
+            self.bursts.add(owner.as_ref(), partition, &route.subject, Origin::Publisher, message.clone(), || {
+                reply_of(partition.route())
+            });
         }
-        self.bursts.add(owner.as_ref(), last, &route.subject, None, message, || reply_of(last.route()));
+        self.bursts.add(owner.as_ref(), last, &route.subject, Origin::Publisher, message, || reply_of(last.route()));
         if self.bursts.is_full() { self.bursts.hand_over() } else { None }
     }
 

@@ -14,6 +14,7 @@ use crate::node::Node;
 use crate::publish::bursts::Bursts;
 use crate::publish::publisher::Waiting;
 use crate::requests::SubjectMessage;
+use crate::streams::forwarding_queue::Origin;
 use crate::streams::{LocalPartition, SubscriberChanges};
 
 /// How often a broker that has lost its cluster checks whether a controller answers it.
@@ -176,7 +177,7 @@ impl DirectPublisher {
             None,
             &subscriber.partition,
             other.as_ref().unwrap_or(own),
-            Some(subscriber.under),
+            Origin::Subscription(subscriber.under),
             message,
             reply,
         );

@@ -20,6 +20,7 @@ use super::owners::OnBehalf;
 use crate::broker::QueueCalls;
 use crate::publish::Burst;
 use crate::schemas::SchemaChecker;
+use crate::streams::forwarding_queue::Origin;
 
 /// How long a copy may take.
 const COPY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -207,8 +208,11 @@ impl QueueCalls<'_> {
 
         let (reply, outcome) = PublishReply::one();
         // A burst that is dropped answers its messages with an error.
-        let _ = timeout(COPY_TIMEOUT, Burst::of(owner, checked, reply).hand_over(self.broker, &target.partition, None))
-            .await;
+        let _ = timeout(
+            COPY_TIMEOUT,
+            Burst::of(owner, checked, reply).hand_over(self.broker, &target.partition, Origin::Publisher),
+        )
+        .await;
         Ok(PendingCopy { stream: stream.to_owned(), outcome, deadline: Instant::now() + COPY_TIMEOUT })
     }
 }

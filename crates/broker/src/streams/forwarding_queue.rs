@@ -48,6 +48,29 @@ struct Line {
     is_retry_planned: bool,
 }
 
+/// Where a message comes from. This decides which leader may store it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// Any leader may store it.
+    Publisher,
+    /// It came through the subscription that this broker has while it leads under this epoch. The next leader gets its
+    /// own copy, unless the message came before that leader was asked for.
+    Subscription(LeaderEpoch),
+    /// A coordinator wrote it while this broker led under this epoch. It never goes to the next leader: that one's
+    /// coordinator has read the log without it, and may have decided otherwise since.
+    Coordinator(LeaderEpoch),
+}
+
+impl Origin {
+    /// The only leadership under which the message may be stored; `None` = any.
+    pub(crate) fn leadership(self) -> Option<LeaderEpoch> {
+        match self {
+            Self::Publisher => None,
+            Self::Subscription(epoch) | Self::Coordinator(epoch) => Some(epoch),
+        }
+    }
+}
+
 /// A message that waits.
 pub(crate) struct QueuedMessage {
     pub(crate) request: Publish,
@@ -55,8 +78,7 @@ pub(crate) struct QueuedMessage {
     /// Its admission permit. Messages of one burst share one, so a message must never wait for a second permit while it
     /// holds this one: the first would not be released, and nothing would be admitted again.
     pub(crate) permit: AdmissionPermit,
-    /// The only leadership under which the message may be stored; `None` = any.
-    pub(crate) under: Option<LeaderEpoch>,
+    pub(crate) origin: Origin,
     pub(crate) end: Instant,
 }
 
@@ -109,8 +131,9 @@ impl Forwarding {
     /// go on to the next leader only if no other leader has been asked for yet.
     pub(crate) fn enter(&self, mut held: QueuedMessage, is_leading: bool) -> Result<(), PublishReply> {
         let mut line = self.line.lock();
-        if is_leading && line.holders > 0 && !line.is_given_away {
-            held.under = None;
+        let is_only_copy = is_leading && line.holders > 0 && !line.is_given_away;
+        if is_only_copy && matches!(held.origin, Origin::Subscription(_)) {
+            held.origin = Origin::Publisher;
         }
         // The limit does not count during a hold: a hold is short, and admission bounds the messages.
         if line.waiting.len() >= WAITING_MAX && line.holders == 0 {
@@ -196,7 +219,7 @@ impl Line {
     fn give_up(&mut self, epoch: LeaderEpoch, now: Instant) -> Vec<QueuedMessage> {
         let overtaken_end = self.overtaken_end;
         let is_late = |ticket: &u64, held: &mut QueuedMessage| {
-            held.under.is_some_and(|under| under != epoch) || held.end <= now || *ticket < overtaken_end
+            held.origin.leadership().is_some_and(|only| only != epoch) || held.end <= now || *ticket < overtaken_end
         };
         self.waiting.extract_if(.., is_late).map(|(_, held)| held).collect()
     }
@@ -259,7 +282,7 @@ pub(crate) mod tests {
                 request,
                 reply,
                 permit: AdmissionPermit::none(),
-                under: None,
+                origin: Origin::Publisher,
                 end: Instant::now() + TIMEOUT,
             },
             outcome,
@@ -332,12 +355,29 @@ pub(crate) mod tests {
                 forwarding.give_away();
             }
             let (_, epoch) = leader();
-            assert!(forwarding.enter(QueuedMessage { under: Some(epoch), ..held }, is_leading).is_ok());
+            assert!(
+                forwarding.enter(QueuedMessage { origin: Origin::Subscription(epoch), ..held }, is_leading).is_ok()
+            );
             forwarding.release();
             let taken = tickets(&forwarding.take((leader().0, LeaderEpoch::new(2))));
             assert_eq!(taken, if goes_on { Ok(vec![0]) } else { Err(false) });
             let refused = outcome.try_recv().is_ok_and(|outcome| matches!(outcome, Err(PublishError::NotLeader)));
             assert_eq!(refused, !goes_on);
+        }
+    }
+
+    #[test]
+    fn a_write_of_a_coordinator_waits_out_a_hold_but_never_goes_to_the_next_leader() {
+        let (broker, epoch) = leader();
+        for (epoch_after_hold, expected) in [(epoch, Ok(vec![0])), (LeaderEpoch::new(2), Err(false))] {
+            let forwarding = Forwarding::default();
+            let (held, mut outcome) = held();
+            forwarding.hold();
+            assert!(forwarding.enter(QueuedMessage { origin: Origin::Coordinator(epoch), ..held }, true).is_ok());
+            forwarding.release();
+            assert_eq!(tickets(&forwarding.take((broker.clone(), epoch_after_hold))), expected);
+            let is_refused = matches!(outcome.try_recv(), Ok(Err(PublishError::NotLeader)));
+            assert_eq!(is_refused, expected.is_err());
         }
     }
 

@@ -17,14 +17,26 @@ const BATCH_FATES_MAX: usize = 16_384;
 /// Beyond this many partitions, their ends are forgotten. Otherwise deleted ones would stay.
 const LOG_ENDS_MAX: usize = 16_384;
 
-/// The committed end of a partition, and when its leader has told it.
-type KnownEnd = Arc<tokio::sync::Mutex<Option<(Instant, EpochOffset)>>>;
+/// What this server knows of the committed end of a partition.
+#[derive(Debug, Default)]
+pub(crate) struct KnownEnd {
+    /// The leader's last answer. It is locked while the leader is asked.
+    pub(crate) told: tokio::sync::Mutex<Option<ToldEnd>>,
+    /// The end of the retained messages that this server has appended since it asked.
+    pub(crate) appended: Mutex<Offset>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ToldEnd {
+    pub(crate) at: Instant,
+    pub(crate) end: EpochOffset,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct CandidateOutbox {
     unsent: Mutex<Unsent>,
     has_work: Notify,
-    log_ends: Mutex<BTreeMap<PartitionKey, KnownEnd>>,
+    log_ends: Mutex<BTreeMap<PartitionKey, Arc<KnownEnd>>>,
 }
 
 #[derive(Debug, Default)]
@@ -65,11 +77,9 @@ impl ProposedCandidate {
 
     pub(crate) fn on_stored(&self, offset: Offset) -> Fate {
         // Otherwise a search for a later candidate with the same content could find this message.
-        if let Ok(mut known) = self.outbox.log_end_of(self.partition).try_lock()
-            && let Some((_, end)) = &mut *known
-        {
-            end.offset = end.offset.max(offset.next());
-        }
+        let known = self.outbox.log_end_of(self.partition);
+        let mut appended = known.appended.lock();
+        *appended = offset.next().max(*appended);
         Fate::Stored(PartitionOffset { partition: self.partition, offset })
     }
 }
@@ -82,7 +92,7 @@ impl Drop for ProposedCandidate {
 }
 
 impl CandidateOutbox {
-    pub(crate) fn log_end_of(&self, partition: PartitionKey) -> KnownEnd {
+    pub(crate) fn log_end_of(&self, partition: PartitionKey) -> Arc<KnownEnd> {
         let mut log_ends = self.log_ends.lock();
         if log_ends.len() > LOG_ENDS_MAX {
             log_ends.clear();

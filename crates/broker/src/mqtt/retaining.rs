@@ -11,13 +11,13 @@ use liftbridge_mqtt_state::{
     RetainedPage, RetainedRequest, RoutedMessage,
 };
 use liftbridge_partition::{Publish, PublishOutcome};
-use liftbridge_types::PartitionId;
+use liftbridge_types::{Offset, PartitionId};
 use tokio::time::{Instant, sleep};
 
 use super::tables::{with_retries, wrong_answer};
 use super::topics::TopicError;
 use crate::broker::{Broker, MqttCalls};
-use crate::mqtt_candidates::{CandidateOutbox, ProposedCandidate};
+use crate::mqtt_candidates::{CandidateOutbox, ProposedCandidate, ToldEnd};
 use crate::node::Node;
 
 /// For how long the end of a log is used again. An older one only makes a search after a crash longer.
@@ -104,16 +104,20 @@ impl MqttCalls<'_> {
     async fn recent_log_end(self, partition: PartitionKey) -> Result<EpochOffset, MqttError> {
         let known = self.node.mqtt_connections.candidates.log_end_of(partition);
         // Only one of many messages asks the leader.
-        let mut known = known.lock().await;
-        if let Some((asked_at, end)) = *known
-            && asked_at.elapsed() < LOG_END_TIME
-            && self.leader_epoch(partition) <= Some(end.epoch)
-        {
-            return Ok(end);
-        }
-        let end = self.log_end(partition).await.map_err(MqttError::unavailable)?;
-        *known = Some((Instant::now(), end));
-        Ok(end)
+        let mut told = known.told.lock().await;
+        let is_recent =
+            |told: &ToldEnd| told.at.elapsed() < LOG_END_TIME && self.leader_epoch(partition) <= Some(told.end.epoch);
+        let end = match told.filter(is_recent) {
+            Some(recent) => recent.end,
+            None => {
+                // An unclean election may have moved the end back.
+                *known.appended.lock() = Offset::ZERO;
+                let end = self.log_end(partition).await.map_err(MqttError::unavailable)?;
+                *told = Some(ToldEnd { at: Instant::now(), end });
+                end
+            }
+        };
+        Ok(EpochOffset { offset: end.offset.max(*known.appended.lock()), ..end })
     }
 }
 

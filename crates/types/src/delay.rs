@@ -162,7 +162,7 @@ mod tests {
         for value in ["2026-12-24T10:01:00", "2026-12-25"] {
             assert_eq!(millis(value), Err(InvalidDelay::AmbiguousTime), "{value}");
         }
-        for value in ["", "tomorrow", "90", "-5", "1h", "2026-02-30T00:00:00Z"] {
+        for value in ["", "soon", "tomorrow", "90", "-5", "1h", "2026-02-30T00:00:00Z"] {
             assert_eq!(millis(value), Err(InvalidDelay::UnreadableTime), "{value}");
         }
         assert_eq!(millis("2027-01-23T10:00:01Z"), Err(InvalidDelay::TooLong { header: DELIVER_AT_HEADER }));

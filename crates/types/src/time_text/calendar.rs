@@ -67,6 +67,10 @@ struct Clock {
 
 /// Reads a date. Without a time of day it means the start of the day, and without a time zone UTC.
 pub(super) fn parse(text: &str) -> Result<WrittenTime, InvalidTime> {
+    // Otherwise a short word such as `soon` would pass for the name of a zone.
+    if !text.bytes().any(|byte| byte.is_ascii_digit()) {
+        return Err(InvalidTime::Unreadable);
+    }
     let mut parts = Parts::default();
     // Java writes the name of the zone after the offset, as in `+01:00[Europe/Berlin]`.
     let (text, zone_name) = match text.strip_suffix(']').and_then(|text| text.rsplit_once('[')) {

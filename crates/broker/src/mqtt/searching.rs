@@ -8,7 +8,7 @@ use liftbridge_commitlog::kafka_offset;
 use liftbridge_coordinator::Shard;
 use liftbridge_mqtt_state::{EpochOffset, Finding, PartitionKey, Retained, Search};
 use liftbridge_partition::{Isolation, StartPosition};
-use liftbridge_types::LeaderEpoch;
+use liftbridge_types::{LeaderEpoch, Offset};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -16,6 +16,14 @@ use super::upkeep::until_shared_tick;
 use crate::broker::{Broker, MqttCalls};
 use crate::node::Node;
 use crate::requests::{Fetch, FetchError, FetchGoal, Fetched};
+
+/// The result of one search.
+struct Searched {
+    /// One for each candidate.
+    findings: Vec<Finding>,
+    /// How far the log was read.
+    end: Offset,
+}
 
 /// Runs until the machine fails. A partition without a leader holds up no other.
 pub(super) async fn search_candidates(node: Weak<Node>, shard: Arc<Shard<Retained>>, ticks_began: Instant) {
@@ -32,9 +40,12 @@ pub(super) async fn search_candidates(node: Weak<Node>, shard: Arc<Shard<Retaine
             let shard = Arc::clone(&shard);
             searching.spawn(async move {
                 // After a failure, the search is due again.
-                if let Ok(findings) = broker.mqtt().search(partition, &search).await {
+                if let Ok(Searched { findings, end }) = broker.mqtt().search(partition, &search).await {
                     let results = search.candidates.iter().zip(findings);
-                    let _ = shard.with(|it| results.for_each(|((id, _), finding)| it.on_searched(id, finding))).await;
+                    let take = |retained: &mut Retained| {
+                        results.for_each(|((id, _), finding)| retained.on_searched(id, finding, end));
+                    };
+                    let _ = shard.with(take).await;
                 }
                 partition
             });
@@ -59,13 +70,12 @@ impl MqttCalls<'_> {
         self.broker.reading().fetch(Authorized::internal(fetch)).await
     }
 
-    /// Returns a finding for each candidate.
-    async fn search(self, partition: PartitionKey, search: &Search) -> Result<Vec<Finding>, FetchError> {
+    async fn search(self, partition: PartitionKey, search: &Search) -> Result<Searched, FetchError> {
         if partition.stream.get() > self.metadata_version() {
             return Err(FetchError::unavailable(&"this server does not know the stream yet"));
         }
         if self.node.replicas.streams.get_by_id(partition.stream).is_none() {
-            return Ok(vec![Finding::Unverifiable; search.candidates.len()]);
+            return Ok(Searched { findings: vec![Finding::Unverifiable; search.candidates.len()], end: search.start });
         }
         let mut by_topic: BTreeMap<&[u8], Vec<usize>> = BTreeMap::new();
         for (index, (_, routed)) in search.candidates.iter().enumerate() {
@@ -89,7 +99,8 @@ impl MqttCalls<'_> {
             }
             next = fetched.next;
         }
-        let not_found = if has_gap { Finding::Unverifiable } else { Finding::NotBefore(end) };
-        Ok(offsets.into_iter().map(|offset| offset.map_or(not_found, Finding::At)).collect())
+        let not_found = if has_gap { Finding::Unverifiable } else { Finding::Missing };
+        let findings = offsets.into_iter().map(|offset| offset.map_or(not_found, Finding::At)).collect();
+        Ok(Searched { findings, end })
     }
 }

@@ -10,7 +10,7 @@ use super::Retained;
 use super::values::{Location, Value};
 use crate::calls::{Candidate, CandidateReport, Fate, MqttError};
 use crate::message::RoutedMessage;
-use crate::position::{EpochOffset, PartitionKey, PartitionOffset};
+use crate::position::{PartitionKey, PartitionOffset};
 use crate::session::ServerRun;
 use crate::stored::RetainedRecord;
 
@@ -45,18 +45,10 @@ pub struct Search {
 pub enum Finding {
     /// It is at this offset.
     At(Offset),
-    /// It is not before this offset, where the committed messages end.
-    NotBefore(Offset),
+    /// It is not among the committed messages.
+    Missing,
     /// The log no longer has all offsets at which it could be.
     Unverifiable,
-}
-
-/// How a candidate ends.
-#[derive(Clone, Copy)]
-enum Outcome {
-    StoredAt(PartitionOffset),
-    StoredSomewhere,
-    NotStored,
 }
 
 #[derive(Debug)]
@@ -65,8 +57,8 @@ pub(super) struct Row {
     /// Its place is the offset before which it cannot be.
     pub(super) value: Value,
     search_at: Millis,
-    /// When a search has first missed it.
-    pub(super) missed_at: Option<Millis>,
+    /// When the first search for it has ended.
+    pub(super) searched_since: Option<Millis>,
     /// When this machine has got it.
     known_since: Millis,
 }
@@ -103,7 +95,7 @@ impl Retained {
         for (id, row) in &self.candidates.rows {
             let known = last_server.filter(|(server, _)| *server == &id.server);
             let (_, is_server_lost) = *last_server.insert(known.unwrap_or_else(|| (&id.server, is_lost(&id.server))));
-            let is_due = row.search_at <= self.now || is_server_lost && row.missed_at.is_none();
+            let is_due = row.search_at <= self.now || is_server_lost && row.searched_since.is_none();
             if let Some(Location { partition, at }) = row.value.place.filter(|_| is_due) {
                 let search = searches.entry(partition).or_insert(Search { start: at.offset, candidates: Vec::new() });
                 search.start = search.start.min(at.offset);
@@ -113,25 +105,29 @@ impl Retained {
         searches
     }
 
-    /// Takes the result of a search.
-    pub fn on_searched(&mut self, id: &CandidateId, finding: Finding) {
+    /// Takes the result of a search that has read the log up to `end`.
+    ///
+    /// Even a candidate that was found stays. The search compares contents, so it may have found an earlier message
+    /// with the same content, while the candidate itself is still on its way.
+    pub fn on_searched(&mut self, id: &CandidateId, finding: Finding, end: Offset) {
         let Some(row) = self.candidates.rows.get_mut(id) else { return };
-        let Some(Location { partition, at }) = &mut row.value.place else { return };
+        let Some(start) = row.value.place else { return };
         // A repeated call can bring a candidate here long after its append. So only its offset may count.
         row.value.change = 0;
-        match finding {
-            Finding::At(offset) => {
-                let place = PartitionOffset { partition: *partition, offset };
-                self.remove_candidate(id, Outcome::StoredAt(place));
-            }
+        let found = match finding {
+            Finding::At(offset) if offset >= start.at.offset => Some(row.value.at(Some(start.moved_to(offset)))),
             // Its publisher may have the ack, and a value has to outlive its stream.
-            Finding::Unverifiable if row.missed_at.is_none() => self.remove_candidate(id, Outcome::StoredSomewhere),
-            Finding::NotBefore(end) if self.now < row.missed_at.unwrap_or(self.now).saturating_add(SEARCH_TIME) => {
-                at.offset = end.max(at.offset);
-                row.missed_at.get_or_insert(self.now);
-                row.search_at = self.now.saturating_add(SEARCH_PAUSE);
-            }
-            Finding::Unverifiable | Finding::NotBefore(_) => self.remove_candidate(id, Outcome::NotStored),
+            Finding::Unverifiable if row.searched_since.is_none() => Some(row.value.at(None)),
+            Finding::At(_) | Finding::Missing | Finding::Unverifiable => None,
+        };
+        row.value.place = Some(start.moved_to(end.max(start.at.offset)));
+        row.search_at = self.now.saturating_add(SEARCH_PAUSE);
+        let last_search_at = row.searched_since.get_or_insert(self.now).saturating_add(SEARCH_TIME);
+        if let Some(value) = found {
+            self.offer_value(value);
+        }
+        if self.now >= last_search_at {
+            self.remove_candidate(id, None);
         }
     }
 
@@ -153,13 +149,13 @@ impl Retained {
     }
 
     pub(super) fn load_candidate(&mut self, slot: Slot, id: CandidateId, value: Value) {
-        self.remove_candidate(&id, Outcome::NotStored);
+        self.remove_candidate(&id, None);
         self.table.holdings.add(value.owner(), value.memory_bytes());
         self.candidates.by_topic.entry(value.topic().to_owned()).or_default().insert(id.clone());
         let search_at = value.stored_at.min(self.now).saturating_add(REPORT_TIME);
         self.candidates
             .rows
-            .insert(id, Box::new(Row { slot, value, search_at, missed_at: None, known_since: self.now }));
+            .insert(id, Box::new(Row { slot, value, search_at, searched_since: None, known_since: self.now }));
     }
 
     fn add_candidate(&mut self, id: &CandidateId, candidate: Candidate) -> Result<(), MqttError> {
@@ -185,8 +181,8 @@ impl Retained {
 
     fn take_fate(&mut self, id: &CandidateId, fate: Fate) {
         match fate {
-            Fate::Stored(place) => self.remove_candidate(id, Outcome::StoredAt(place)),
-            Fate::NotStored => self.remove_candidate(id, Outcome::NotStored),
+            Fate::Stored(place) => self.remove_candidate(id, Some(place)),
+            Fate::NotStored => self.remove_candidate(id, None),
             Fate::Unknown => {
                 if let Some(row) = self.candidates.rows.get_mut(id) {
                     row.search_at = self.now;
@@ -195,7 +191,8 @@ impl Retained {
         }
     }
 
-    fn remove_candidate(&mut self, id: &CandidateId, outcome: Outcome) {
+    /// With `stored_at`, it is in its stream, and may become the value.
+    fn remove_candidate(&mut self, id: &CandidateId, stored_at: Option<PartitionOffset>) {
         let Some(row) = self.candidates.rows.remove(id) else { return };
         let Row { slot, value, .. } = *row;
         let topic = value.topic().to_owned();
@@ -207,13 +204,9 @@ impl Retained {
             self.candidates.by_topic.remove(&topic);
         }
         // The value is written first, so that a crash between the two records loses nothing.
-        match outcome {
-            Outcome::StoredAt(PartitionOffset { partition, offset }) => {
-                let place = value.place.map(|before| Location { partition, at: EpochOffset { offset, ..before.at } });
-                self.offer_value(Value { place, ..value });
-            }
-            Outcome::StoredSomewhere => self.offer_value(Value { place: None, ..value }),
-            Outcome::NotStored => {}
+        if let Some(PartitionOffset { partition, offset }) = stored_at {
+            let place = value.place.map(|start| Location { partition, ..start.moved_to(offset) });
+            self.offer_value(Value { place, ..value });
         }
         self.table.delete(slot);
         self.forget_deletion(&topic);

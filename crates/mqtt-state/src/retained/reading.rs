@@ -33,7 +33,7 @@ impl ReadRetained {
 
     /// Whether a candidate may be in the log before the subscriber's position.
     fn may_have_passed(&self, candidate: &Row, now: Millis) -> bool {
-        if candidate.missed_at.is_none() {
+        if candidate.searched_since.is_none() {
             return !self.is_yet_to_come(&candidate.value, now);
         }
         // A search has read the present log up to its place.

@@ -160,18 +160,16 @@ fn a_later_message_wins_although_an_unclean_election_gave_it_a_lower_offset() {
 
 #[test]
 fn the_log_is_searched_for_the_candidates_of_a_lost_server() {
-    for (finding, expected) in [
-        (Finding::At(Offset::new(6)), "new"),
-        (Finding::Unverifiable, "new"),
-        (Finding::NotBefore(Offset::new(9)), "old"),
-    ] {
+    for (finding, expected) in
+        [(Finding::At(Offset::new(6)), "new"), (Finding::Unverifiable, "new"), (Finding::Missing, "old")]
+    {
         let mut retained = Retained::default();
         put(&mut retained, message("t", "old"));
         propose(&mut retained, 1, "new");
         let mut retained = reloaded(&mut retained, 0);
         assert!(retained.due_searches(|_| false).is_empty());
         assert_eq!(retained.due_searches(|_| true)[&partition(7, 0)].start, Offset::new(5));
-        retained.on_searched(&id(1), finding);
+        retained.on_searched(&id(1), finding, Offset::new(9));
         assert!(!retained.must_wait(&read_at(at(4, 9)), retained.turn_to_read()));
         assert_eq!(newest(&retained), [expected]);
     }
@@ -183,7 +181,7 @@ fn a_candidate_that_a_search_has_missed_can_still_be_stored_for_a_while() {
         let mut retained = Retained::default();
         propose(&mut retained, 1, "late");
         report(&mut retained, 1, Fate::Unknown);
-        retained.on_searched(&id(1), Finding::NotBefore(Offset::new(9)));
+        retained.on_searched(&id(1), Finding::Missing, Offset::new(9));
         retained
     };
     let mut retained = missed();
@@ -195,8 +193,28 @@ fn a_candidate_that_a_search_has_missed_can_still_be_stored_for_a_while() {
 
     let mut retained = missed();
     retained.pass_time(120_000);
-    retained.on_searched(&id(1), Finding::NotBefore(Offset::new(9)));
+    retained.on_searched(&id(1), Finding::Missing, Offset::new(9));
     assert_eq!(retained.table_use().share.used, 0);
+}
+
+/// The topic gets on, off and on. The first is committed at 5, and the others are late.
+#[test]
+fn a_search_that_finds_an_earlier_message_with_the_same_content_does_not_end_a_candidate() {
+    for first_finding in [Finding::At(Offset::new(5)), Finding::Unverifiable] {
+        for is_reported in [true, false] {
+            let mut retained = Retained::default();
+            (1..).zip(["on", "off", "on"]).for_each(|(number, payload)| propose(&mut retained, number, payload));
+            report(&mut retained, 1, stored(5));
+            retained.on_searched(&id(3), first_finding, Offset::new(6));
+            report(&mut retained, 2, stored(6));
+            if is_reported {
+                report(&mut retained, 3, stored(7));
+            } else {
+                retained.on_searched(&id(3), Finding::At(Offset::new(7)), Offset::new(8));
+            }
+            assert_eq!(newest(&reloaded(&mut retained, 0)), ["on"], "{first_finding:?}");
+        }
+    }
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use liftbridge_auth::Owner;
 use liftbridge_coordinator::{Millis, Slot};
+use liftbridge_types::Offset;
 
 use super::Retained;
 use crate::message::{RoutedMessage, TopicMessage};
@@ -28,6 +29,10 @@ impl Location {
     pub(super) fn stored(partition: stored::Partition, at: stored::OffsetInEpoch) -> Self {
         Self { partition: partition.into(), at: at.into() }
     }
+
+    pub(super) fn moved_to(self, offset: Offset) -> Self {
+        Self { at: EpochOffset { offset, ..self.at }, ..self }
+    }
 }
 
 /// A message with the retain flag.
@@ -44,6 +49,11 @@ pub(super) struct Value {
 impl Value {
     pub(super) fn stored(RetainedValue { routed, stored_at }: RetainedValue, place: Option<Location>) -> Self {
         Self { routed, stored_at, place, change: 0 }
+    }
+
+    /// A copy with this place.
+    pub(super) fn at(&self, place: Option<Location>) -> Self {
+        Self { routed: self.routed.clone(), place, ..*self }
     }
 
     pub(super) fn topic(&self) -> &str {

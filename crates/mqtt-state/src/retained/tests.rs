@@ -218,6 +218,42 @@ fn a_search_that_finds_an_earlier_message_with_the_same_content_does_not_end_a_c
 }
 
 #[test]
+fn a_reported_message_replaces_an_older_candidate_that_a_search_has_taken_for_it() {
+    let mut retained = Retained::default();
+    propose(&mut retained, 1, "online");
+    retained.pass_time(5000);
+    propose(&mut retained, 2, "online");
+    retained.on_searched(&id(1), Finding::At(Offset::new(6)), Offset::new(7));
+    report(&mut retained, 2, stored(6));
+    assert_eq!(retained.values.get("t").unwrap().stored_at, 5000, "its expiry interval counts from this time");
+}
+
+/// The topic gets 5, 6 and 7 at those offsets, and a subscriber is at 7.
+#[test]
+fn a_subscriber_gets_no_value_whose_successor_is_forgotten() {
+    type Forget = fn(&mut Retained);
+    let cases: [(_, _, Forget); 3] = [
+        ("6", "a later leader", |retained| *retained = reloaded(retained, 0)),
+        ("6", "time", |retained| retained.pass_time(1000)),
+        ("", "a deletion", |_| {}),
+    ];
+    for (second, cause, forget) in cases {
+        let mut retained = Retained::default();
+        propose(&mut retained, 5, "5");
+        if second.is_empty() {
+            report(&mut retained, 5, stored(5));
+        }
+        for (offset, payload) in [(6, second), (7, "7")] {
+            propose(&mut retained, offset, payload);
+            report(&mut retained, offset, stored(offset));
+        }
+        forget(&mut retained);
+        report(&mut retained, 5, stored(5));
+        assert_eq!(payloads_at(&retained, at(3, 7)), [""; 0], "{cause}");
+    }
+}
+
+#[test]
 fn pages_have_each_matching_topic_once() {
     let mut retained = Retained::default();
     let mut wanted = Vec::from_iter((0..500).map(|number| format!("a/{number}")).chain(["a".to_owned()]));

@@ -91,10 +91,18 @@ impl Value {
             return true;
         }
         match (self.place, present.place) {
-            (Some(own), Some(other)) if own.partition == other.partition => own.at.offset > other.at.offset,
+            // A search may have given this offset to an older candidate with the same content.
+            (Some(own), Some(other)) if own.partition == other.partition => {
+                (own.at.offset, self.stored_at) > (other.at.offset, present.stored_at)
+            }
             // The topic has got another stream or partition, and no log has both.
             _ => self.stored_at >= present.stored_at,
         }
+    }
+
+    /// A value without a place counts as the first of its log.
+    fn offset(&self) -> Offset {
+        self.place.map_or(Offset::ZERO, |place| place.at.offset)
     }
 
     fn expiry(&self) -> Option<(Millis, String)> {
@@ -107,6 +115,9 @@ impl Value {
 struct Row {
     slot: Slot,
     value: Box<Value>,
+    /// The topic's values from this offset on are all in memory. An earlier one may have had a successor that is
+    /// forgotten, so no subscriber gets it.
+    complete_from: Offset,
 }
 
 #[derive(Debug, Default)]
@@ -130,7 +141,9 @@ impl Values {
     }
 
     pub(super) fn replaced(&self, topic: &str) -> impl Iterator<Item = &Value> + use<'_> {
-        self.replaced.get(topic).into_iter().flatten().map(|value| &**value)
+        let complete_from = self.by_topic.get(topic).map_or(Offset::ZERO, |row| row.complete_from);
+        let values = self.replaced.get(topic).into_iter().flatten().map(|value| &**value);
+        values.filter(move |value| value.offset() >= complete_from)
     }
 
     pub(super) fn deleted_topics(&self) -> Vec<String> {
@@ -153,7 +166,11 @@ impl Values {
             self.replaced_until.pop_front_if(|(until, _)| *until <= now || self.replaced_bytes > REPLACED_BYTES_MAX)
         {
             let Some(values) = self.replaced.get_mut(&topic) else { continue };
-            self.replaced_bytes -= values.pop_front().map_or(0, |value| value.memory_bytes());
+            let Some(forgotten) = values.pop_front() else { continue };
+            self.replaced_bytes -= forgotten.memory_bytes();
+            if let Some(row) = self.by_topic.get_mut(&topic) {
+                row.complete_from = row.complete_from.max(forgotten.offset().next()).min(row.value.offset());
+            }
             if values.is_empty() {
                 self.replaced.remove(&topic);
             }
@@ -177,13 +194,9 @@ impl Retained {
             return self.delete_value(value.topic());
         }
         value.change = self.count_change();
-        let slot = match self.unlink_value(value.topic()) {
-            Some(Row { slot, value: replaced }) => {
-                self.values.remember(replaced, self.now);
-                slot
-            }
-            None => self.table.new_slot(),
-        };
+        let replaced = self.unlink_value(value.topic());
+        let slot = replaced.as_ref().map_or_else(|| self.table.new_slot(), |row| row.slot);
+        let complete_from = replaced.as_ref().map_or(value.offset(), |row| row.complete_from.min(value.offset()));
         let stored = self.to_stored(&value);
         let record = match value.place {
             Some(place) => {
@@ -192,7 +205,10 @@ impl Retained {
             None => RetainedRecord::Unplaced(stored),
         };
         self.table.write(slot, &record);
-        self.link_value(slot, value);
+        self.link_value(Row { slot, value: Box::new(value), complete_from });
+        if let Some(row) = replaced {
+            self.values.remember(row.value, self.now);
+        }
     }
 
     pub(super) fn to_stored(&self, value: &Value) -> RetainedValue {
@@ -201,7 +217,7 @@ impl Retained {
 
     pub(super) fn load_value(&mut self, slot: Slot, value: Value) {
         self.delete_value(value.topic());
-        self.link_value(slot, value);
+        self.link_value(Row { slot, complete_from: value.offset(), value: Box::new(value) });
     }
 
     /// A deletion stays while its topic has candidates, because one of them may be earlier in the log.
@@ -216,9 +232,9 @@ impl Retained {
         self.values.forget_replaced(self.now);
         let expired = self.values.expiries.iter().take_while(|(time, _)| *time <= self.now).take(EXPIRED_AT_ONCE_MAX);
         for (_, topic) in Vec::from_iter(expired.cloned()) {
-            let Some(Row { slot, mut value }) = self.unlink_value(&topic) else { continue };
-            value.routed.message = TopicMessage { topic: topic.clone(), ..TopicMessage::default() };
-            self.link_value(slot, *value);
+            let Some(mut row) = self.unlink_value(&topic) else { continue };
+            row.value.routed.message = TopicMessage { topic: topic.clone(), ..TopicMessage::default() };
+            self.link_value(row);
             self.forget_deletion(&topic);
         }
     }
@@ -229,10 +245,10 @@ impl Retained {
         }
     }
 
-    fn link_value(&mut self, slot: Slot, value: Value) {
-        self.table.holdings.add(value.owner(), value.memory_bytes());
-        self.values.expiries.extend(value.expiry());
-        self.values.by_topic.insert(value.topic().to_owned(), Row { slot, value: Box::new(value) });
+    fn link_value(&mut self, row: Row) {
+        self.table.holdings.add(row.value.owner(), row.value.memory_bytes());
+        self.values.expiries.extend(row.value.expiry());
+        self.values.by_topic.insert(row.value.topic().to_owned(), row);
     }
 
     fn unlink_value(&mut self, topic: &str) -> Option<Row> {

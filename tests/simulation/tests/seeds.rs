@@ -223,8 +223,12 @@ const CALM_SEEDS: RangeInclusive<u64> = 3..=6;
 
 /// A run with MQTT's clients and no accidents.
 fn run_calm_mqtt(seed: u64, arguments: &[&str]) -> Output {
+    run_mqtt(seed, 0, arguments)
+}
+
+fn run_mqtt(seed: u64, steps: u64, arguments: &[&str]) -> Output {
     let mut sim = Command::new(env!("CARGO_BIN_EXE_sim"));
-    sim.args(["--world", "one-mqtt", "--seed", &seed.to_string(), "--steps", "0"]).args(arguments);
+    sim.args(["--world", "one-mqtt", "--seed", &seed.to_string(), "--steps", &steps.to_string()]).args(arguments);
     sim.output().expect("cargo has built it")
 }
 
@@ -252,6 +256,7 @@ fn each_planted_fault_breaks_its_rule_about_mqtt() {
         ("LostDisconnect", "is stored despite a DISCONNECT"),
         ("LostRetain", "ends with nothing"),
         ("StaleRetain", "gets the retained"),
+        ("StaleTable", "and the log ends with"),
         ("HeadOfLineBlocking", "a stalled subscriber delays"),
         ("UnboundedBuffer", "makes its server hold"),
         ("LeakedSession", "outlives its connection"),
@@ -263,6 +268,17 @@ fn each_planted_fault_breaks_its_rule_about_mqtt() {
         };
         assert!(CALM_SEEDS.into_iter().any(is_caught), "{fault} is not caught in the seeds {CALM_SEEDS:?}");
     }
+}
+
+/// This fault needs a subscriber that comes while the sensors publish, and a calm run has none.
+#[test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
+fn a_planted_value_that_goes_back_breaks_its_rule() {
+    let is_caught = |seed| {
+        let output = run_mqtt(seed, 100, &["--fault", "ValueGoesBack"]);
+        !output.status.success() && String::from_utf8_lossy(&output.stderr).contains("after the retained")
+    };
+    assert!((3..=30).any(is_caught));
 }
 
 #[test]

@@ -27,6 +27,10 @@ pub enum MqttFault {
     LostRetain,
     /// The same only in a resumed session, so that an older value stays retained.
     StaleRetain,
+    /// The wire repeats a delivery as a retained message, and then the delivery before it.
+    ValueGoesBack,
+    /// Each retained value in the table is read as the first one of its topic.
+    StaleTable,
     /// No client of a server gets a packet while one of them is stalled.
     HeadOfLineBlocking,
     /// The server of a stalled subscriber claims memory for each message.
@@ -38,7 +42,7 @@ pub enum MqttFault {
 }
 
 impl MqttFault {
-    const ALL: [Self; 16] = [
+    const ALL: [Self; 18] = [
         Self::FalseAck,
         Self::LostDelivery,
         Self::OldDelivery,
@@ -51,6 +55,8 @@ impl MqttFault {
         Self::LostDisconnect,
         Self::LostRetain,
         Self::StaleRetain,
+        Self::ValueGoesBack,
+        Self::StaleTable,
         Self::HeadOfLineBlocking,
         Self::UnboundedBuffer,
         Self::LeakedSession,

@@ -1,6 +1,6 @@
 //! The client's end of a connection in memory. The world polls it, so a client can outlive its server and its runtime.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use futures_util::FutureExt as _;
 use liftbridge_test_mqtt_client::{Ack, AckKind, ClientPacket, Message, ProtocolError, Publish, Qos, ServerPacket};
@@ -20,6 +20,8 @@ pub(in crate::cluster) struct Wire {
     undecoded: Vec<u8>,
     arrived: VecDeque<ServerPacket>,
     fault: Option<MqttFault>,
+    /// The last delivery of each topic, for [`MqttFault::ValueGoesBack`].
+    last_deliveries: BTreeMap<String, Message>,
 }
 
 impl Wire {
@@ -33,6 +35,7 @@ impl Wire {
             undecoded: Vec::new(),
             arrived: VecDeque::new(),
             fault,
+            last_deliveries: BTreeMap::new(),
         }
     }
 
@@ -107,6 +110,13 @@ impl Wire {
                 }
                 (Some(MqttFault::DoubleDelivery), Qos::ExactlyOnce) => {
                     self.arrived.push_back(ServerPacket::Publish(copy_without_ack(&publish.message)));
+                }
+                (Some(MqttFault::ValueGoesBack), Qos::AtLeastOnce) if !publish.message.retain => {
+                    let message = &publish.message;
+                    if let Some(earlier) = self.last_deliveries.insert(message.topic.clone(), message.clone()) {
+                        let copies = [Message { retain: true, ..message.clone() }, earlier];
+                        self.arrived.extend(copies.iter().map(copy_without_ack).map(ServerPacket::Publish));
+                    }
                 }
                 (Some(MqttFault::OldDelivery), _) => publish.message.retain = false,
                 _ => {}

@@ -95,7 +95,13 @@ impl World {
                 });
             }
         }
-        self.fleet.history.tables.entry(partition).or_default().insert(seen.offset, record);
+        let table = self.fleet.history.tables.entry(partition).or_default();
+        if self.fleet.fault == Some(MqttFault::StaleTable)
+            && let Some(first) = table.values().find(|earlier| earlier.name == record.name)
+        {
+            record.placed_value = first.placed_value;
+        }
+        table.insert(seen.offset, record);
         Ok(())
     }
 

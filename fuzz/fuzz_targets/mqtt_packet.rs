@@ -1,10 +1,11 @@
-//! Any bytes as a packet of MQTT, as a topic filter, and as the record of a session.
+//! Any bytes as a packet of MQTT, as a topic filter, and as the record of a session or a retained message.
 
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
 use liftbridge_mqtt::packet::{self, Version};
-use liftbridge_mqtt_state::{Filter, StoredSession, decode, encode, subject_of};
+use liftbridge_mqtt_state::stored::{RetainedRecord, SessionRecord};
+use liftbridge_mqtt_state::{Filter, subject_of};
 
 fuzz_target!(|data: &[u8]| {
     drop(packet::packet_bytes(data));
@@ -15,7 +16,10 @@ fuzz_target!(|data: &[u8]| {
         assert!(filter.subjects().next().is_some());
         assert!(subject_of(filter.pattern()).is_err() || filter.matches(filter.literal_prefix()));
     }
-    if let Ok(session) = decode::<StoredSession>(data) {
-        assert_eq!(decode(&encode(&session)), Ok(session));
+    if let Ok(session) = SessionRecord::decode(data) {
+        assert_eq!(SessionRecord::decode(&session.encode()), Ok(session));
+    }
+    if let Ok(retained) = RetainedRecord::decode(data) {
+        assert_eq!(RetainedRecord::decode(&retained.encode()), Ok(retained));
     }
 });

@@ -75,19 +75,24 @@ impl MqttCalls<'_> {
             return Err(FetchError::unavailable(&"this server does not know the stream yet"));
         }
         if self.node.replicas.streams.get_by_id(partition.stream).is_none() {
-            return Ok(Searched { findings: vec![Finding::Unverifiable; search.candidates.len()], end: search.start });
+            let findings = vec![Finding::GapBefore(Offset::new(u64::MAX)); search.candidates.len()];
+            return Ok(Searched { findings, end: search.start });
         }
         let mut by_topic: BTreeMap<&[u8], Vec<usize>> = BTreeMap::new();
         for (index, (_, routed)) in search.candidates.iter().enumerate() {
             by_topic.entry(routed.message.topic.as_bytes()).or_default().push(index);
         }
-        let end = self.log_end(partition).await?.offset;
+        let EpochOffset { epoch, offset: end } = self.log_end(partition).await?;
         let mut offsets = vec![None; search.candidates.len()];
-        let mut has_gap = false;
+        let mut not_found = Finding::Missing;
         let mut next = search.start;
         while next < end {
             let fetched = self.fetch(partition, StartPosition::Offset(kafka_offset(next)), FetchGoal::Records).await?;
-            has_gap |= fetched.start > next || fetched.is_damaged;
+            if fetched.is_damaged {
+                not_found = Finding::GapBefore(fetched.next);
+            } else if fetched.start > next {
+                not_found = Finding::GapBefore(fetched.start);
+            }
             for record in &fetched.records {
                 let indexes = record.key.as_deref().and_then(|topic| by_topic.get(topic)).into_iter().flatten();
                 for &index in indexes.filter(|index| search.candidates[**index].1.is_retained_in(record)) {
@@ -99,8 +104,8 @@ impl MqttCalls<'_> {
             }
             next = fetched.next;
         }
-        let not_found = if has_gap { Finding::Unverifiable } else { Finding::Missing };
-        let findings = offsets.into_iter().map(|offset| offset.map_or(not_found, Finding::At)).collect();
+        let found_at = |offset| Finding::At(EpochOffset { epoch, offset });
+        let findings = offsets.into_iter().map(|offset| offset.map_or(not_found, found_at)).collect();
         Ok(Searched { findings, end })
     }
 }

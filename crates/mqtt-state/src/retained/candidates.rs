@@ -10,7 +10,7 @@ use super::Retained;
 use super::values::{Location, Value};
 use crate::calls::{Candidate, CandidateReport, Fate, MqttError};
 use crate::message::RoutedMessage;
-use crate::position::{PartitionKey, PartitionOffset};
+use crate::position::{EpochOffset, PartitionKey, PartitionOffset};
 use crate::session::ServerRun;
 use crate::stored::RetainedRecord;
 
@@ -43,12 +43,12 @@ pub struct Search {
 /// What a search has found out about a candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// It is at this offset.
-    At(Offset),
+    /// It is at this offset, in the log of the leader with this epoch.
+    At(EpochOffset),
     /// It is not among the committed messages.
     Missing,
-    /// The log no longer has all offsets at which it could be.
-    Unverifiable,
+    /// It is not among the committed messages, but the log has lost some before this offset.
+    GapBefore(Offset),
 }
 
 #[derive(Debug)]
@@ -115,10 +115,12 @@ impl Retained {
         // A repeated call can bring a candidate here long after its append. So only its offset may count.
         row.value.change = 0;
         let found = match finding {
-            Finding::At(offset) if offset >= start.at.offset => Some(row.value.at(Some(start.moved_to(offset)))),
+            Finding::At(at) if at.offset >= start.at.offset => Some(row.value.at(Some(Location { at, ..start }))),
             // Its publisher may have the ack, and a value has to outlive its stream.
-            Finding::Unverifiable if row.searched_since.is_none() => Some(row.value.at(None)),
-            Finding::At(_) | Finding::Missing | Finding::Unverifiable => None,
+            Finding::GapBefore(gap_end) if gap_end > start.at.offset && row.searched_since.is_none() => {
+                Some(row.value.at(None))
+            }
+            Finding::At(_) | Finding::Missing | Finding::GapBefore(_) => None,
         };
         row.value.place = Some(start.moved_to(end.max(start.at.offset)));
         row.search_at = self.now.saturating_add(SEARCH_PAUSE);

@@ -160,9 +160,12 @@ fn a_later_message_wins_although_an_unclean_election_gave_it_a_lower_offset() {
 
 #[test]
 fn the_log_is_searched_for_the_candidates_of_a_lost_server() {
-    for (finding, expected) in
-        [(Finding::At(Offset::new(6)), "new"), (Finding::Unverifiable, "new"), (Finding::Missing, "old")]
-    {
+    for (finding, expected) in [
+        (Finding::At(at(3, 6)), "new"),
+        (Finding::GapBefore(Offset::new(6)), "new"),
+        (Finding::GapBefore(Offset::new(5)), "old"),
+        (Finding::Missing, "old"),
+    ] {
         let mut retained = Retained::default();
         put(&mut retained, message("t", "old"));
         propose(&mut retained, 1, "new");
@@ -200,7 +203,7 @@ fn a_candidate_that_a_search_has_missed_can_still_be_stored_for_a_while() {
 /// The topic gets on, off and on. The first is committed at 5, and the others are late.
 #[test]
 fn a_search_that_finds_an_earlier_message_with_the_same_content_does_not_end_a_candidate() {
-    for first_finding in [Finding::At(Offset::new(5)), Finding::Unverifiable] {
+    for first_finding in [Finding::At(at(3, 5)), Finding::GapBefore(Offset::new(6))] {
         for is_reported in [true, false] {
             let mut retained = Retained::default();
             (1..).zip(["on", "off", "on"]).for_each(|(number, payload)| propose(&mut retained, number, payload));
@@ -210,7 +213,7 @@ fn a_search_that_finds_an_earlier_message_with_the_same_content_does_not_end_a_c
             if is_reported {
                 report(&mut retained, 3, stored(7));
             } else {
-                retained.on_searched(&id(3), Finding::At(Offset::new(7)), Offset::new(8));
+                retained.on_searched(&id(3), Finding::At(at(3, 7)), Offset::new(8));
             }
             assert_eq!(newest(&reloaded(&mut retained, 0)), ["on"], "{first_finding:?}");
         }
@@ -223,7 +226,7 @@ fn a_reported_message_replaces_an_older_candidate_that_a_search_has_taken_for_it
     propose(&mut retained, 1, "online");
     retained.pass_time(5000);
     propose(&mut retained, 2, "online");
-    retained.on_searched(&id(1), Finding::At(Offset::new(6)), Offset::new(7));
+    retained.on_searched(&id(1), Finding::At(at(3, 6)), Offset::new(7));
     report(&mut retained, 2, stored(6));
     assert_eq!(retained.values.get("t").unwrap().stored_at, 5000, "its expiry interval counts from this time");
 }
@@ -251,6 +254,16 @@ fn a_subscriber_gets_no_value_whose_successor_is_forgotten() {
         report(&mut retained, 5, stored(5));
         assert_eq!(payloads_at(&retained, at(3, 7)), [""; 0], "{cause}");
     }
+}
+
+#[test]
+fn an_old_candidate_that_is_found_after_a_position_comes_only_from_the_stream() {
+    let mut retained = Retained::default();
+    propose(&mut retained, 1, "repeated under a later leader");
+    retained.pass_time(60_000);
+    retained.on_searched(&id(1), Finding::At(at(4, 8)), Offset::new(9));
+    assert_eq!(payloads_at(&retained, at(4, 7)), [""; 0]);
+    assert_eq!(payloads_at(&retained, at(4, 9)).len(), 1);
 }
 
 #[test]

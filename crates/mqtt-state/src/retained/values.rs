@@ -18,7 +18,7 @@ use crate::table::EXPIRED_AT_ONCE_MAX;
 const REPLACED_TIME: Millis = 1000;
 const REPLACED_BYTES_MAX: u64 = 16 << 20;
 
-/// An offset of a partition. The epoch is that of the leader before the append.
+/// An offset of a partition. The epoch is that of the leader before the append, or at the search that found it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Location {
     pub(super) partition: PartitionKey,

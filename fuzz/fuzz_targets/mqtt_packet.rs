@@ -5,7 +5,7 @@
 use libfuzzer_sys::fuzz_target;
 use liftbridge_mqtt::packet::{self, Version};
 use liftbridge_mqtt_state::stored::{RetainedRecord, SessionRecord};
-use liftbridge_mqtt_state::{Filter, decode, encode, subject_of};
+use liftbridge_mqtt_state::{Filter, subject_of};
 
 fuzz_target!(|data: &[u8]| {
     drop(packet::packet_bytes(data));
@@ -17,9 +17,9 @@ fuzz_target!(|data: &[u8]| {
         assert!(subject_of(filter.pattern()).is_err() || filter.matches(filter.literal_prefix()));
     }
     if let Ok(session) = SessionRecord::decode(data) {
-        assert_eq!(decode(&encode(&session)), Ok(session));
+        assert_eq!(SessionRecord::decode(&session.encode()), Ok(session));
     }
     if let Ok(retained) = RetainedRecord::decode(data) {
-        assert_eq!(decode(&encode(&retained)), Ok(retained));
+        assert_eq!(RetainedRecord::decode(&retained.encode()), Ok(retained));
     }
 });

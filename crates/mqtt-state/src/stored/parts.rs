@@ -112,7 +112,8 @@ impl SessionRecord {
         }
     }
 
-    pub(crate) fn encode(&self) -> Bytes {
+    /// Its bytes, in the oldest version that can hold it.
+    pub fn encode(&self) -> Bytes {
         match self {
             Self::Whole(session) => encode_as(Version::First, session),
             _ => encode_as(Version::Second, self),

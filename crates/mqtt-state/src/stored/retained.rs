@@ -38,7 +38,8 @@ impl RetainedRecord {
         }
     }
 
-    pub(crate) fn encode(&self) -> Bytes {
+    /// Its bytes, in the oldest version that can hold it.
+    pub fn encode(&self) -> Bytes {
         match self {
             Self::Unplaced(value) => encode_as(Version::First, value),
             _ => encode_as(Version::Second, self),

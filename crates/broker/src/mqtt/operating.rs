@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use liftbridge_auth::Authorized;
 use liftbridge_boxed::boxed;
 use liftbridge_mqtt_state::{Eviction, MqttAnswer, MqttError, PartitionKey, SessionKey, SessionList, SessionRequest};
-use liftbridge_types::{Offset, PartitionId, StreamId};
+use liftbridge_types::Offset;
 
 use super::tables::wrong_answer;
 use crate::broker::MqttCalls;
@@ -20,10 +20,6 @@ pub struct KickMqttSession {
     pub user: Option<String>,
     /// Its client id.
     pub client_id: String,
-}
-
-fn ids_of(key: &PartitionKey) -> (StreamId, PartitionId) {
-    (key.stream, key.partition)
 }
 
 impl MqttCalls<'_> {
@@ -41,12 +37,12 @@ impl MqttCalls<'_> {
             let MqttAnswer::Sessions(part) = answer else { return Err(wrong_answer()) };
             list.merge(part);
         }
-        let partitions = list.sessions.iter().flat_map(|session| session.positions.keys().map(ids_of)).collect();
+        let keys = list.sessions.iter().flat_map(|session| session.positions.keys());
+        let partitions = keys.map(|key| (key.stream, key.partition)).collect();
         let logs = BTreeMap::from_iter(self.node.ask_committed(partitions).await);
         let lag_at = |(key, position): (&PartitionKey, &Offset)| {
-            let ids @ (stream, partition) = ids_of(key);
-            let Some(stream) = self.node.replicas.streams.get_by_id(stream) else { return Some(0) };
-            self.node.lag(stream.name.as_str(), partition, logs.get(&ids)?, Some(*position))
+            let Some(stream) = self.node.replicas.streams.get_by_id(key.stream) else { return Some(0) };
+            self.node.lag(stream.name.as_str(), key.partition, logs.get(&(key.stream, key.partition))?, Some(*position))
         };
         for session in list.sessions.iter_mut().filter(|session| !session.positions.is_empty()) {
             session.lag = session.positions.iter().map(lag_at).sum();

@@ -126,7 +126,7 @@ impl Retained {
             RetainedRequest::Report(report) => return Ok(MqttAnswer::Refused(self.take_report(report))),
             RetainedRequest::Restore(routed) if self.values.get(&routed.message.topic).is_some() => {}
             RetainedRequest::Put(routed) | RetainedRequest::Restore(routed) => {
-                let value = Value { routed, stored_at: self.now, place: None, change: 0 };
+                let value = Value::new(routed, self.now, None);
                 self.check_room(&value)?;
                 self.set_value(value);
             }

@@ -43,8 +43,8 @@ pub struct Search {
 /// What a search has found out about a candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// It is at this offset, in the log of the leader with this epoch.
-    At(EpochOffset),
+    /// It is at this offset.
+    At(Offset),
     /// It is not among the committed messages.
     Missing,
     /// It is not among the committed messages, but the log has lost some before this offset.
@@ -90,39 +90,49 @@ impl Candidates {
 impl Retained {
     /// The searches that are due, by partition. `is_lost` says whether a server will report nothing more.
     pub fn due_searches(&self, is_lost: impl Fn(&ServerRun) -> bool) -> BTreeMap<PartitionKey, Search> {
-        let mut searches = BTreeMap::new();
+        let mut due = Vec::new();
         let mut last_server = None;
         for (id, row) in &self.candidates.rows {
             let known = last_server.filter(|(server, _)| *server == &id.server);
             let (_, is_server_lost) = *last_server.insert(known.unwrap_or_else(|| (&id.server, is_lost(&id.server))));
-            let is_due = row.search_at <= self.now || is_server_lost && row.searched_since.is_none();
-            if let Some(Location { partition, at }) = row.value.place.filter(|_| is_due) {
-                let search = searches.entry(partition).or_insert(Search { start: at.offset, candidates: Vec::new() });
-                search.start = search.start.min(at.offset);
-                search.candidates.push((id.clone(), row.value.routed.clone()));
+            if row.search_at <= self.now || is_server_lost && row.searched_since.is_none() {
+                due.push((id, &row.value));
             }
+        }
+
+        // A deletion whose offset is lost leaves nothing to compare with, so the earlier messages must come before it.
+        due.sort_by_key(|(_, value)| value.stored_at);
+        let mut searches = BTreeMap::new();
+        for (id, value) in due {
+            let Some(Location { partition, at }) = value.place else { continue };
+            let search = searches.entry(partition).or_insert(Search { start: at.offset, candidates: Vec::new() });
+            search.start = search.start.min(at.offset);
+            search.candidates.push((id.clone(), value.routed.clone()));
         }
         searches
     }
 
-    /// Takes the result of a search that has read the log up to `end`.
+    /// Takes the result of a search that has read one leader's log up to `end`.
     ///
     /// Even a candidate that was found stays. The search compares contents, so it may have found an earlier message
     /// with the same content, while the candidate itself is still on its way.
-    pub fn on_searched(&mut self, id: &CandidateId, finding: Finding, end: Offset) {
+    pub fn on_searched(&mut self, id: &CandidateId, finding: Finding, end: EpochOffset) {
         let Some(row) = self.candidates.rows.get_mut(id) else { return };
-        let Some(start) = row.value.place else { return };
+        let Some(mut start) = row.value.place else { return };
+        // Whatever is found or reported from now on is in the log of this leader, or of a later one.
+        start.at.epoch = start.at.epoch.max(end.epoch);
         // A repeated call can bring a candidate here long after its append. So only its offset may count.
         row.value.change = 0;
         let found = match finding {
-            Finding::At(at) if at.offset >= start.at.offset => Some(row.value.at(Some(Location { at, ..start }))),
+            Finding::At(offset) if offset >= start.at.offset => Some(row.value.found_at(Some(start.moved_to(offset)))),
             // Its publisher may have the ack, and a value has to outlive its stream.
             Finding::GapBefore(gap_end) if gap_end > start.at.offset && row.searched_since.is_none() => {
-                Some(row.value.at(None))
+                let is_replaced = self.values.is_at_or_after(row.value.topic(), start.moved_to(gap_end));
+                (!is_replaced).then(|| row.value.found_at(None))
             }
             Finding::At(_) | Finding::Missing | Finding::GapBefore(_) => None,
         };
-        row.value.place = Some(start.moved_to(end.max(start.at.offset)));
+        row.value.place = Some(start.moved_to(end.offset.max(start.at.offset)));
         row.search_at = self.now.saturating_add(SEARCH_PAUSE);
         let last_search_at = row.searched_since.get_or_insert(self.now).saturating_add(SEARCH_TIME);
         if let Some(value) = found {
@@ -166,7 +176,7 @@ impl Retained {
         }
         let Candidate { number, routed, partition, log_end } = candidate;
         let place = Some(Location { partition, at: log_end });
-        let value = Value { routed, stored_at: self.now, place, change: self.count_change() };
+        let value = Value { change: self.count_change(), ..Value::new(routed, self.now, place) };
         self.check_room(&value)?;
         let slot = self.table.new_slot();
         let record = RetainedRecord::Candidate {

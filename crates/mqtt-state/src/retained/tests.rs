@@ -161,7 +161,7 @@ fn a_later_message_wins_although_an_unclean_election_gave_it_a_lower_offset() {
 #[test]
 fn the_log_is_searched_for_the_candidates_of_a_lost_server() {
     for (finding, expected) in [
-        (Finding::At(at(3, 6)), "new"),
+        (Finding::At(Offset::new(6)), "new"),
         (Finding::GapBefore(Offset::new(6)), "new"),
         (Finding::GapBefore(Offset::new(5)), "old"),
         (Finding::Missing, "old"),
@@ -172,7 +172,7 @@ fn the_log_is_searched_for_the_candidates_of_a_lost_server() {
         let mut retained = reloaded(&mut retained, 0);
         assert!(retained.due_searches(|_| false).is_empty());
         assert_eq!(retained.due_searches(|_| true)[&partition(7, 0)].start, Offset::new(5));
-        retained.on_searched(&id(1), finding, Offset::new(9));
+        retained.on_searched(&id(1), finding, at(3, 9));
         assert!(!retained.must_wait(&read_at(at(4, 9)), retained.turn_to_read()));
         assert_eq!(newest(&retained), [expected]);
     }
@@ -184,7 +184,7 @@ fn a_candidate_that_a_search_has_missed_can_still_be_stored_for_a_while() {
         let mut retained = Retained::default();
         propose(&mut retained, 1, "late");
         report(&mut retained, 1, Fate::Unknown);
-        retained.on_searched(&id(1), Finding::Missing, Offset::new(9));
+        retained.on_searched(&id(1), Finding::Missing, at(3, 9));
         retained
     };
     let mut retained = missed();
@@ -196,24 +196,24 @@ fn a_candidate_that_a_search_has_missed_can_still_be_stored_for_a_while() {
 
     let mut retained = missed();
     retained.pass_time(120_000);
-    retained.on_searched(&id(1), Finding::Missing, Offset::new(9));
+    retained.on_searched(&id(1), Finding::Missing, at(3, 9));
     assert_eq!(retained.table_use().share.used, 0);
 }
 
 /// The topic gets on, off and on. The first is committed at 5, and the others are late.
 #[test]
 fn a_search_that_finds_an_earlier_message_with_the_same_content_does_not_end_a_candidate() {
-    for first_finding in [Finding::At(at(3, 5)), Finding::GapBefore(Offset::new(6))] {
+    for first_finding in [Finding::At(Offset::new(5)), Finding::GapBefore(Offset::new(6))] {
         for is_reported in [true, false] {
             let mut retained = Retained::default();
             (1..).zip(["on", "off", "on"]).for_each(|(number, payload)| propose(&mut retained, number, payload));
             report(&mut retained, 1, stored(5));
-            retained.on_searched(&id(3), first_finding, Offset::new(6));
+            retained.on_searched(&id(3), first_finding, at(3, 6));
             report(&mut retained, 2, stored(6));
             if is_reported {
                 report(&mut retained, 3, stored(7));
             } else {
-                retained.on_searched(&id(3), Finding::At(at(3, 7)), Offset::new(8));
+                retained.on_searched(&id(3), Finding::At(Offset::new(7)), at(3, 8));
             }
             assert_eq!(newest(&reloaded(&mut retained, 0)), ["on"], "{first_finding:?}");
         }
@@ -226,7 +226,7 @@ fn a_reported_message_replaces_an_older_candidate_that_a_search_has_taken_for_it
     propose(&mut retained, 1, "online");
     retained.pass_time(5000);
     propose(&mut retained, 2, "online");
-    retained.on_searched(&id(1), Finding::At(at(3, 6)), Offset::new(7));
+    retained.on_searched(&id(1), Finding::At(Offset::new(6)), at(3, 7));
     report(&mut retained, 2, stored(6));
     assert_eq!(retained.values.get("t").unwrap().stored_at, 5000, "its expiry interval counts from this time");
 }
@@ -261,9 +261,82 @@ fn an_old_candidate_that_is_found_after_a_position_comes_only_from_the_stream() 
     let mut retained = Retained::default();
     propose(&mut retained, 1, "repeated under a later leader");
     retained.pass_time(60_000);
-    retained.on_searched(&id(1), Finding::At(at(4, 8)), Offset::new(9));
+    retained.on_searched(&id(1), Finding::At(Offset::new(8)), at(4, 9));
     assert_eq!(payloads_at(&retained, at(4, 7)), [""; 0]);
     assert_eq!(payloads_at(&retained, at(4, 9)).len(), 1);
+    report(&mut retained, 1, stored(8));
+    assert_eq!(payloads_at(&retained, at(4, 7)), [""; 0], "a late report keeps the epoch of the search");
+}
+
+#[test]
+fn a_search_does_not_take_a_reported_message_for_a_later_one_with_its_content() {
+    let mut retained = Retained::default();
+    propose(&mut retained, 1, "online");
+    retained.pass_time(10);
+    propose(&mut retained, 2, "online");
+    report(&mut retained, 1, stored(5));
+    retained.on_searched(&id(2), Finding::At(Offset::new(5)), at(3, 6));
+    assert_eq!(retained.values.get("t").unwrap().stored_at, 0);
+}
+
+#[test]
+fn of_two_candidates_that_a_search_finds_at_one_offset_the_newer_is_the_value() {
+    let mut retained = Retained::default();
+    propose(&mut retained, 1, "online");
+    retained.pass_time(10);
+    propose(&mut retained, 2, "online");
+    for number in [1, 2] {
+        retained.on_searched(&id(number), Finding::At(Offset::new(6)), at(3, 7));
+    }
+    assert_eq!(retained.values.get("t").unwrap().stored_at, 10);
+}
+
+#[test]
+fn a_replaced_value_stays_for_a_whole_second_after_a_deletion() {
+    let mut retained = Retained::default();
+    for (offset, payload, time) in [(5, "5", 0), (6, "", 0), (7, "7", 900), (8, "8", 950)] {
+        retained.pass_time(time);
+        propose(&mut retained, offset, payload);
+        report(&mut retained, offset, stored(offset));
+    }
+    retained.pass_time(1900);
+    assert_eq!(payloads_at(&retained, at(3, 8)), ["7"]);
+}
+
+#[test]
+fn a_candidate_from_a_gap_does_not_replace_a_value_after_that_gap() {
+    let mut retained = Retained::default();
+    propose(&mut retained, 1, "after the gap");
+    retained.pass_time(5);
+    propose(&mut retained, 2, "in the gap");
+    report(&mut retained, 1, stored(6));
+    retained.on_searched(&id(2), Finding::GapBefore(Offset::new(6)), at(3, 7));
+    assert_eq!(newest(&retained), ["after the gap"]);
+}
+
+#[test]
+fn a_deletion_from_a_gap_removes_an_earlier_candidate_from_that_gap() {
+    let mut retained = Retained::default();
+    propose(&mut retained, 2, "on");
+    retained.pass_time(5);
+    propose(&mut retained, 1, "");
+    for (id, _) in &retained.due_searches(|_| true)[&partition(7, 0)].candidates {
+        retained.on_searched(id, Finding::GapBefore(Offset::MAX), at(3, 5));
+    }
+    assert_eq!(newest(&retained), [""; 0]);
+}
+
+#[test]
+fn a_value_that_a_forced_election_has_dropped_does_not_hide_its_successors() {
+    let mut retained = Retained::default();
+    propose(&mut retained, 50, "dropped");
+    report(&mut retained, 50, stored(50));
+    retained.pass_time(60_000);
+    for (offset, payload) in [(8, "8"), (9, "9")] {
+        propose(&mut retained, offset, payload);
+        report(&mut retained, offset, stored(offset));
+    }
+    assert_eq!(payloads_at(&retained, at(4, 9)), ["8"]);
 }
 
 #[test]

@@ -35,6 +35,15 @@ impl Location {
     }
 }
 
+/// How the table has learned that a message is in its stream. The later variant is the stronger one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Evidence {
+    /// The log has a message with its topic and payload, which may be another one.
+    Search,
+    /// Its server has appended it. A loaded value counts as this, too.
+    Report,
+}
+
 /// A message with the retain flag.
 #[derive(Debug)]
 pub(super) struct Value {
@@ -44,16 +53,21 @@ pub(super) struct Value {
     pub(super) place: Option<Location>,
     /// The change of the machine at which it became a candidate, or later the value. 0 if it was loaded.
     pub(super) change: u64,
+    pub(super) evidence: Evidence,
 }
 
 impl Value {
-    pub(super) fn stored(RetainedValue { routed, stored_at }: RetainedValue, place: Option<Location>) -> Self {
-        Self { routed, stored_at, place, change: 0 }
+    pub(super) fn new(routed: RoutedMessage, stored_at: Millis, place: Option<Location>) -> Self {
+        Self { routed, stored_at, place, change: 0, evidence: Evidence::Report }
     }
 
-    /// A copy with this place.
-    pub(super) fn at(&self, place: Option<Location>) -> Self {
-        Self { routed: self.routed.clone(), place, ..*self }
+    pub(super) fn stored(RetainedValue { routed, stored_at }: RetainedValue, place: Option<Location>) -> Self {
+        Self::new(routed, stored_at, place)
+    }
+
+    /// A copy with the place that a search has found.
+    pub(super) fn found_at(&self, place: Option<Location>) -> Self {
+        Self { routed: self.routed.clone(), place, evidence: Evidence::Search, ..*self }
     }
 
     pub(super) fn topic(&self) -> &str {
@@ -91,12 +105,21 @@ impl Value {
             return true;
         }
         match (self.place, present.place) {
-            // A search may have given this offset to an older candidate with the same content.
+            // A search gives one offset to all candidates with the same content.
             (Some(own), Some(other)) if own.partition == other.partition => {
-                (own.at.offset, self.stored_at) > (other.at.offset, present.stored_at)
+                (own.at.offset, self.evidence, self.stored_at) >= (other.at.offset, present.evidence, present.stored_at)
             }
             // The topic has got another stream or partition, and no log has both.
             _ => self.stored_at >= present.stored_at,
+        }
+    }
+
+    /// Whether the offsets of the two values show their order. A forced election or a gap in the log can break that.
+    fn is_placed_before(&self, successor: &Self) -> bool {
+        match (self.place, successor.place) {
+            (None, _) => true,
+            (Some(own), Some(next)) => own.partition == next.partition && own.at.offset <= next.at.offset,
+            (Some(_), None) => false,
         }
     }
 
@@ -120,12 +143,18 @@ struct Row {
     complete_from: Offset,
 }
 
+#[derive(Debug)]
+struct Replaced {
+    value: Box<Value>,
+    until: Millis,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Values {
     by_topic: BTreeMap<String, Row>,
     expiries: BTreeSet<(Millis, String)>,
     /// The values that each topic had a moment ago, and the order in which they are forgotten.
-    replaced: BTreeMap<String, VecDeque<Box<Value>>>,
+    replaced: BTreeMap<String, VecDeque<Replaced>>,
     replaced_until: VecDeque<(Millis, String)>,
     replaced_bytes: u64,
 }
@@ -135,6 +164,12 @@ impl Values {
         self.by_topic.get(topic).map(|row| &*row.value)
     }
 
+    /// Whether the topic's value is in the partition of this place, and not before it.
+    pub(super) fn is_at_or_after(&self, topic: &str, place: Location) -> bool {
+        let own = self.get(topic).and_then(|value| value.place);
+        own.is_some_and(|own| own.partition == place.partition && own.at.offset >= place.at.offset)
+    }
+
     /// The values of this topic and of all that sort after it.
     pub(super) fn from(&self, topic: &str) -> impl Iterator<Item = &Value> + use<'_> {
         self.by_topic.range::<str, _>((Bound::Included(topic), Bound::Unbounded)).map(|(_, row)| &*row.value)
@@ -142,7 +177,7 @@ impl Values {
 
     pub(super) fn replaced(&self, topic: &str) -> impl Iterator<Item = &Value> + use<'_> {
         let complete_from = self.by_topic.get(topic).map_or(Offset::ZERO, |row| row.complete_from);
-        let values = self.replaced.get(topic).into_iter().flatten().map(|value| &**value);
+        let values = self.replaced.get(topic).into_iter().flatten().map(|replaced| &*replaced.value);
         values.filter(move |value| value.offset() >= complete_from)
     }
 
@@ -156,17 +191,25 @@ impl Values {
 
     fn remember(&mut self, value: Box<Value>, now: Millis) {
         self.replaced_bytes += value.memory_bytes();
-        self.replaced_until.push_back((now.saturating_add(REPLACED_TIME), value.topic().to_owned()));
-        self.replaced.entry(value.topic().to_owned()).or_default().push_back(value);
+        let until = now.saturating_add(REPLACED_TIME);
+        self.replaced_until.push_back((until, value.topic().to_owned()));
+        self.replaced.entry(value.topic().to_owned()).or_default().push_back(Replaced { value, until });
         self.forget_replaced(now);
     }
 
+    fn forget_replaced_of(&mut self, topic: &str) {
+        for forgotten in self.replaced.remove(topic).into_iter().flatten() {
+            self.replaced_bytes -= forgotten.value.memory_bytes();
+        }
+    }
+
     fn forget_replaced(&mut self, now: Millis) {
-        while let Some((_, topic)) =
+        while let Some((until, topic)) =
             self.replaced_until.pop_front_if(|(until, _)| *until <= now || self.replaced_bytes > REPLACED_BYTES_MAX)
         {
             let Some(values) = self.replaced.get_mut(&topic) else { continue };
-            let Some(forgotten) = values.pop_front() else { continue };
+            // The value of this timer may have been forgotten early.
+            let Some(Replaced { value: forgotten, .. }) = values.pop_front_if(|it| it.until <= until) else { continue };
             self.replaced_bytes -= forgotten.memory_bytes();
             if let Some(row) = self.by_topic.get_mut(&topic) {
                 row.complete_from = row.complete_from.max(forgotten.offset().next()).min(row.value.offset());
@@ -196,6 +239,11 @@ impl Retained {
         value.change = self.count_change();
         let replaced = self.unlink_value(value.topic());
         let slot = replaced.as_ref().map_or_else(|| self.table.new_slot(), |row| row.slot);
+        // A subscriber gets the replaced value with the highest offset, so none may stay whose offset misleads.
+        let replaced = replaced.filter(|row| row.value.is_placed_before(&value));
+        if replaced.is_none() {
+            self.values.forget_replaced_of(value.topic());
+        }
         let complete_from = replaced.as_ref().map_or(value.offset(), |row| row.complete_from.min(value.offset()));
         let stored = self.to_stored(&value);
         let record = match value.place {

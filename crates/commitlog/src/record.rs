@@ -19,7 +19,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use liftbridge_types::{Header, ORIGIN_HEADER, Offset, TIME_TO_LIVE_HEADER, Timestamp, time_to_live};
+use liftbridge_types::{
+    DELAY_HEADER, Header, ORIGIN_HEADER, Offset, TIME_TO_LIVE_HEADER, Timestamp, due_time, time_to_live,
+};
 use thiserror::Error;
 
 use crate::codec::{CodecError, Cursor, put_varint, put_varints, varint_bytes, zigzag};
@@ -71,10 +73,15 @@ impl Record {
         self.key.is_some() && self.value.is_empty()
     }
 
-    /// The record as it should be copied to another log: its time to live is reduced to what is left of it. `None`
-    /// when the record has expired, unless it is a tombstone. A tombstone keeps at least one second, because the
-    /// value that it deletes may be copied as well.
+    /// The record as it should be copied to another log: its delay and its time to live are reduced to what is left of
+    /// them. `None` when the record has expired, unless it is a tombstone. A tombstone keeps at least one second,
+    /// because the value that it deletes may be copied as well.
     pub fn to_store_anew(mut self, now: Timestamp) -> Option<Self> {
+        if let Some(left) = self.delay_left(now)
+            && let Some(header) = self.headers.iter_mut().find(|header| header.name == DELAY_HEADER)
+        {
+            header.value = left;
+        }
         let Some(left) = self.time_left(now) else { return Some(self) };
         let left = if self.is_tombstone() { left.max(REMAINS_AGE_MIN) } else { left };
         // If the record has this header more than once, the first one counts.
@@ -82,6 +89,16 @@ impl Record {
             header.value = format!("{}ns", left.as_nanos()).into();
         }
         (!left.is_zero()).then_some(self)
+    }
+
+    /// The value of [`DELAY_HEADER`] with which a copy that is stored `now` is due at the same time. `None` if the
+    /// record has no valid delay.
+    pub(crate) fn delay_left(&self, now: Timestamp) -> Option<Bytes> {
+        let header = |name: &[u8]| self.headers.iter().find(|it| it.name == name).map(|it| &it.value[..]);
+        header(DELAY_HEADER.as_bytes())?;
+        let due = due_time(header, self.time).ok()??;
+        // The clock of the copy may be behind, and a longer delay could pass the limit for delays.
+        Some(format!("{}ns", due.since(now.max(self.time)).as_nanos()).into())
     }
 
     fn time_left(&self, now: Timestamp) -> Option<Duration> {
@@ -375,5 +392,19 @@ mod tests {
         assert_eq!(record("30").to_store_anew(seconds(129)), Some(record("1000000000ns")));
         assert_eq!(record("30").to_store_anew(seconds(130)), None);
         assert_eq!(record("never").to_store_anew(seconds(999)), Some(record("never")));
+    }
+
+    #[test]
+    fn a_copy_is_due_at_the_time_of_its_original() {
+        let seconds = |count: i64| Timestamp::from_nanos(count * 1_000_000_000);
+        let header = Header { name: DELAY_HEADER.into(), value: "30d".into() };
+        let record =
+            Record { offset: Offset::ZERO, time: seconds(100), key: None, value: "job".into(), headers: vec![header] };
+        let due = 100 + 30 * 86_400;
+        for (now, expected) in [(100, due), (5000, due), (due + 7, due + 7), (90, due - 10)] {
+            let copy = record.clone().to_store_anew(seconds(now)).unwrap();
+            let delay = |name: &[u8]| (copy.headers[0].name == name).then_some(&copy.headers[0].value[..]);
+            assert_eq!(due_time(delay, seconds(now)), Ok(Some(seconds(expected))));
+        }
     }
 }

@@ -23,7 +23,7 @@ pub enum InvalidDelay {
     /// The delay is neither a number nor a duration.
     #[error("header `{DELAY_HEADER}` must be a number of seconds such as 90, or a duration such as 1h30m or 7d")]
     UnreadableDelay,
-    /// The delay has a minus sign.
+    /// Releases up to 0.1.3 refused a negative delay. Now it counts as none.
     #[error("header `{DELAY_HEADER}` must not be negative: write 0 for no delay")]
     Negative,
     /// The time of delivery is not a time.
@@ -103,9 +103,14 @@ pub fn due_time<'a>(
 
 fn parse_delay(value: &[u8]) -> Result<Duration, InvalidDelay> {
     let text = std::str::from_utf8(value).map_err(|_| InvalidDelay::UnreadableDelay)?.trim();
-    if text.starts_with('-') {
-        return Err(InvalidDelay::Negative);
+    // Programs subtract the present time from a deadline, which may have just passed.
+    match text.strip_prefix('-') {
+        Some(amount) => parse_amount(amount).map(|_| Duration::ZERO),
+        None => parse_amount(text),
     }
+}
+
+fn parse_amount(text: &str) -> Result<Duration, InvalidDelay> {
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return text.parse().map(Duration::from_secs).map_err(|_| InvalidDelay::TooLong { header: DELAY_HEADER });
     }
@@ -149,7 +154,16 @@ mod tests {
         for value in ["2592001", "30d1ns", "1798106400", "18446744073709551615", "99999999999999999999999"] {
             assert_eq!(delay_millis(DELAY_HEADER, value), Err(InvalidDelay::TooLong { header: DELAY_HEADER }));
         }
-        assert_eq!(delay_millis(DELAY_HEADER, "-1s"), Err(InvalidDelay::Negative));
+    }
+
+    #[test]
+    fn a_negative_delay_is_none() {
+        for value in ["-0.02", "-1s", "-90d"] {
+            assert_eq!(delay_millis(DELAY_HEADER, value), Ok(0), "{value}");
+        }
+        for value in ["-", "--1", "-soon"] {
+            assert_eq!(delay_millis(DELAY_HEADER, value), Err(InvalidDelay::UnreadableDelay), "{value}");
+        }
     }
 
     #[test]

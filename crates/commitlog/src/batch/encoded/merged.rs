@@ -5,7 +5,9 @@
 //! last record has in the other log.
 
 use bytes::Bytes;
-use liftbridge_types::{Compression, Header, ORIGIN_HEADER, Offset, Origin, ProducerEpoch, ProducerId, Timestamp};
+use liftbridge_types::{
+    Compression, DELAY_HEADER, Header, ORIGIN_HEADER, Offset, Origin, ProducerEpoch, ProducerId, Timestamp,
+};
 
 use super::{EncodedBatch, KafkaRules};
 use crate::batch::{BATCH_BYTES_MAX, Batch, BatchBuilder, BatchError, BatchHeader, BatchRole, ProducerStamp};
@@ -138,11 +140,22 @@ impl MergeWriter {
 
     /// It stays a Kafka section, so null values and the producer's times stay.
     fn add_kafka(&mut self, batch: &Batch, take: &mut impl FnMut(&Record) -> Option<Taken>) -> Result<(), BatchError> {
-        let origins = batch.records().map(|record| record.map(|it| take(&it))).collect::<Result<Vec<_>, _>>()?;
+        struct Chosen {
+            taken: Taken,
+            delay_left: Option<Bytes>,
+        }
+        let mut chosen = Vec::new();
+        for record in batch.records() {
+            let record = record?;
+            chosen.push(take(&record).map(|taken| Chosen { taken, delay_left: record.delay_left(self.now) }));
+        }
         let (mut writer, name) = (KafkaWriter::default(), ORIGIN_HEADER.as_bytes());
         batch.kafka_records()?.visit(|index, record| {
-            if let Some(Some(Taken { offset, origin })) = origins.get(index as usize) {
-                let headers = Vec::from_iter(record.headers().filter(|(it, _)| *it != name));
+            if let Some(Some(Chosen { taken: Taken { offset, origin }, delay_left })) = chosen.get(index as usize) {
+                let mut headers = Vec::from_iter(record.headers().filter(|(it, _)| *it != name));
+                if let Some((_, delay)) = headers.iter_mut().find(|(it, _)| *it == DELAY_HEADER.as_bytes()) {
+                    *delay = delay_left.as_deref().or(*delay);
+                }
                 let headers = headers.into_iter().chain([(name, Some(&origin[..]))]);
                 writer.push((writer.record_count(), record.time), (record.key, record.value), headers);
                 self.last = *offset;
@@ -202,6 +215,23 @@ mod tests {
         };
         let batches = merged(&source(SEQUENCES - 2, &[]), false, 2);
         assert_eq!(Vec::from_iter(batches.iter().map(last)), [(2, SEQUENCES - 1), (1, SEQUENCES + 1)]);
+    }
+
+    #[test]
+    fn a_delay_goes_on_from_its_original_in_both_encodings() {
+        let own = source(0, &[Header { name: DELAY_HEADER.into(), value: "2000s".into() }]);
+        let times = i64::MIN..=i64::MAX;
+        let rules =
+            KafkaRules { message_bytes_max: 1 << 20, needs_keys: false, times, append_time: None, is_copy: true };
+        let encoded = EncodedBatch::of_kafka(&own.to_kafka().unwrap()[0], &rules).unwrap();
+        let (_, bytes) = encoded.seal(Offset::ZERO, LeaderEpoch::new(1), Timestamp::EPOCH, Watermarks::default());
+        let of_kafka = Batch::parse(&Bytes::from(bytes)).unwrap();
+        for batch in [own, of_kafka] {
+            let opened = merged(&batch, false, 9)[0].open();
+            let record = opened.records().next().unwrap();
+            let (_, delay) = record.headers().find(|(name, _)| *name == DELAY_HEADER.as_bytes()).unwrap();
+            assert_eq!(delay, format!("{}ns", 2_000_000_000_000_i64 - (1 << 40)).as_bytes());
+        }
     }
 
     #[test]

@@ -52,7 +52,6 @@ async fn each_kind_of_bad_delay_is_refused_and_reaches_no_other_stream_on_the_su
     shop.run("streams create --name copies --subject orders").await;
     let refusals = [
         ("--header Liftbridge-Delay=soon", "`Liftbridge-Delay` must be a number"),
-        ("--header Liftbridge-Delay=-1", "`Liftbridge-Delay` must not be negative"),
         ("--header Liftbridge-Deliver-At=2026-12-24T10:00:00", "`Liftbridge-Deliver-At` is ambiguous"),
         ("--deliver-at 2026-12-24T10:00:00", "is ambiguous"),
         ("--delay 1s --header Liftbridge-Deliver-At=0", "both headers"),

@@ -47,6 +47,10 @@ pub struct JsonMessage<'a> {
     key_json: Option<IgnoredAny>,
     #[serde(rename = "key_schema_id")]
     _key_schema_id: Option<IgnoredAny>,
+    #[serde(rename = "message_type")]
+    _message_type: Option<IgnoredAny>,
+    #[serde(rename = "key_message_type")]
+    _key_message_type: Option<IgnoredAny>,
     #[serde(rename = "decode_error")]
     _decode_error: Option<IgnoredAny>,
     #[serde(rename = "subject")]

@@ -1,7 +1,11 @@
 //! The types of a schema's values, as far as all three languages agree on them. A table makes its columns of these.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::{Deserialize, Serialize};
 
+/// A field inherits no more names from an earlier version.
+const FORMER_NAMES_MAX: usize = 48;
 /// Deeper values have the type [`DataType::Json`].
 const DEPTH_MAX: usize = 12;
 /// So have the values after this many. Types that name each other can make a small schema very wide.
@@ -84,20 +88,93 @@ pub struct DataField {
     /// The full name of the one Avro record that it has, also within lists and maps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub record_name: Option<String>,
+    /// What tells it from other fields when its name changes.
+    #[serde(default, skip_serializing_if = "FieldIdentity::is_empty")]
+    pub identity: FieldIdentity,
     /// Its type.
     pub data_type: DataType,
+}
+
+/// How the versions of a schema name one field. A column of a table has this for all versions that it has seen.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FieldIdentity {
+    /// Its names, the newest last. An Avro field has its aliases here, and then its own name. Empty if it has only one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub names: Vec<String>,
+    /// Its Protobuf number, by the full name of the message. Fields of several messages can share a column.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub numbers: BTreeMap<String, u32>,
+}
+
+impl FieldIdentity {
+    /// Whether only the name identifies the field.
+    pub fn is_empty(&self) -> bool {
+        self.names.is_empty() && self.numbers.is_empty()
+    }
 }
 
 impl DataField {
     /// A field with only a name and a type.
     pub fn new(name: impl Into<String>, data_type: DataType) -> Self {
-        Self { name: name.into(), source: None, record_name: None, data_type }
+        Self { name: name.into(), source: None, record_name: None, identity: FieldIdentity::default(), data_type }
+    }
+
+    /// Its Avro aliases.
+    pub fn former_names(&self) -> impl Iterator<Item = &String> {
+        self.identity.names.iter().filter(|name| **name != self.name)
+    }
+
+    fn inherit_names(&mut self, earlier: &Self) {
+        let is_new = |name: &&String| **name != self.name && !self.identity.names.contains(name);
+        let mut names = Vec::from_iter(earlier.former_names().filter(is_new).take(FORMER_NAMES_MAX).cloned());
+        names.extend(self.former_names().cloned());
+        if !names.is_empty() {
+            names.push(self.name.clone());
+        }
+        self.identity.names = names;
+        self.data_type.inherit_names(&earlier.data_type);
     }
 }
 
 impl DataType {
     /// The type of decimals that each have a scale of their own.
     pub(crate) const ANY_DECIMAL: Self = Self::Decimal { precision: 38, scale: 18 };
+
+    /// The type within all its lists and maps.
+    pub fn innermost(&self) -> &Self {
+        match self {
+            Self::List(inner) | Self::Map(inner) => inner.innermost(),
+            _ => self,
+        }
+    }
+
+    /// Gives its fields the former names that they had in the version before. An Avro alias is needed only by the
+    /// version that renames a field, and that one may have no message.
+    pub(crate) fn inherit_names(&mut self, earlier: &Self) {
+        match (self, earlier) {
+            (Self::List(own), Self::List(earlier)) | (Self::Map(own), Self::Map(earlier)) => own.inherit_names(earlier),
+            (Self::Union(branches), Self::Union(earlier)) => {
+                for branch in branches {
+                    if let Some(same) = earlier.iter().find(|it| it.wrapper == branch.wrapper) {
+                        branch.data_type.inherit_names(&same.data_type);
+                    }
+                }
+            }
+            (Self::Record(fields), Self::Record(earlier)) => {
+                let by_name = BTreeMap::from_iter(earlier.iter().map(|field| (&field.name, field)));
+                let renamed = BTreeSet::from_iter(fields.iter().flat_map(DataField::former_names).cloned());
+                for field in fields {
+                    // A field with a name that a sibling has given up is a new one.
+                    let own_name = Some(&field.name).filter(|name| !renamed.contains(*name));
+                    let before = own_name.into_iter().chain(field.former_names()).find_map(|name| by_name.get(name));
+                    if let Some(before) = before {
+                        field.inherit_names(before);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
 
     pub(crate) fn union(branches: impl IntoIterator<Item = Branch>) -> Self {
         let mut branches = Vec::from_iter(branches);
@@ -118,8 +195,8 @@ impl DataType {
         }
     }
 
-    pub(crate) fn record<'a>(fields: impl IntoIterator<Item = (&'a str, Self)>) -> Self {
-        let fields = Vec::from_iter(fields.into_iter().map(|(name, data_type)| DataField::new(name, data_type)));
+    pub(crate) fn record(fields: impl IntoIterator<Item = DataField>) -> Self {
+        let fields = Vec::from_iter(fields);
         if fields.is_empty() { Self::Json } else { Self::Record(fields) }
     }
 }
@@ -183,6 +260,19 @@ mod tests {
         let expected =
             json!({"at": "instant", "price": price, "tags": {"list": "text"}, "either": either, "parent": "json"});
         assert_eq!(fields(SchemaType::Avro, text), expected);
+    }
+
+    #[test]
+    fn a_field_has_its_aliases_or_its_number() {
+        let identity = |language, text: &str| {
+            let schema = Schema::compile(&Bundle::new(SchemaDefinition::new(language, text))).unwrap();
+            json!(schema.data_type(schema.record_named(None).unwrap()))["record"][0]["identity"].clone()
+        };
+        let avro =
+            r#"{"type": "record", "name": "A", "fields": [{"name": "cents", "type": "long", "aliases": ["sum"]}]}"#;
+        assert_eq!(identity(SchemaType::Avro, avro), json!({"names": ["sum", "cents"]}));
+        let protobuf = r#"syntax = "proto3"; package shop; message Paid { int64 cents = 4; }"#;
+        assert_eq!(identity(SchemaType::Protobuf, protobuf), json!({"numbers": {"shop.Paid": 4}}));
     }
 
     #[test]

@@ -2,14 +2,20 @@
 
 use std::sync::Arc;
 
-use liftbridge_types::{SchemaCheck, SchemaName, SchemaSettings, SchemaType};
+use liftbridge_types::{SchemaCheck, SchemaName, SchemaSettings, SchemaType, SubjectVersion};
 
 use crate::confluent::{context_of_subject, without_default_context};
 use crate::data_type::DataType;
 use crate::framing::{Part, name_of_id};
 use crate::language::RecordType;
 use crate::lookup::{ResolvedSchema, SchemaLookup, ValidateError};
+use crate::mismatch::Mismatch;
+use crate::schema::Schema;
 use crate::validator::PartRule;
+
+/// Renamed fields are followed through so many earlier versions, in so many subjects of a schema.
+const HISTORY_VERSIONS_MAX: u32 = 100;
+const SUBJECTS_MAX: usize = 4;
 
 /// A value as JSON.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,8 +24,17 @@ pub struct Decoded {
     pub schema_id: i32,
     /// Its message in a Protobuf file.
     pub record: RecordType,
+    /// The full name of that message. The other languages have one type for each schema, and so `None`.
+    pub message_type: Option<String>,
     /// On one line.
     pub json: String,
+}
+
+impl Decoded {
+    fn new(schema_id: i32, schema: &Schema, record: RecordType, data: &[u8]) -> Result<Self, Mismatch> {
+        let message_type = schema.protobuf().map(|_| schema.record_name(record).to_owned());
+        Ok(Self { schema_id, record, message_type, json: schema.decode(record, data)? })
+    }
 }
 
 /// What schemas say about a message.
@@ -156,9 +171,17 @@ impl Decoder {
         record: RecordType,
         answers: &dyn SchemaLookup,
     ) -> Result<DataType, ValidateError> {
-        Ok(ResolvedSchema::named(&name_of_id(schema_id, self.context.as_deref()), answers)?
-            .compiled()?
-            .data_type(record))
+        let found = ResolvedSchema::named(&name_of_id(schema_id, self.context.as_deref()), answers)?;
+        let schema = found.compiled()?;
+        let mut data_type = schema.data_type(record);
+        if schema.schema_type() == SchemaType::Avro {
+            for registered in found.versions.iter().take(SUBJECTS_MAX) {
+                if let Some(earlier) = avro_type_before(registered, answers)? {
+                    data_type.inherit_names(&earlier);
+                }
+            }
+        }
+        Ok(data_type)
     }
 
     /// One value.
@@ -169,16 +192,30 @@ impl Decoder {
         let Some(framed) = value.framed(self.context.as_deref()) else {
             let rule = self.plain.as_ref().ok_or_else(|| value.unnamed("value", ""))?;
             return rule.with_versions(&*rule.latest(answers)?, answers, |schema_id, schema, record| {
-                Ok(Decoded { schema_id, record, json: schema.decode(record, value.bytes)? })
+                Decoded::new(schema_id, schema, record, value.bytes)
             });
         };
         let found = ResolvedSchema::named(&framed.name, answers)?;
         let schema = found.compiled()?;
-        let decoded = framed
-            .open(schema)
-            .and_then(|(record, data)| Ok(Decoded { schema_id: found.id, record, json: schema.decode(record, data)? }));
+        let decoded = framed.open(schema).and_then(|(record, data)| Decoded::new(found.id, schema, record, data));
         decoded.map_err(|mismatch| ValidateError::Mismatch(mismatch.under(&framed.name)))
     }
+}
+
+/// The type of the version before this one, with all names that its fields have had.
+fn avro_type_before(at: &SubjectVersion, answers: &dyn SchemaLookup) -> Result<Option<DataType>, ValidateError> {
+    // All are looked up before any type is made, because each missing answer starts this again.
+    let mut earlier = Vec::new();
+    for version in at.version.saturating_sub(HISTORY_VERSIONS_MAX).max(1)..at.version {
+        let name = SchemaName::Version(SubjectVersion::new(&*at.subject, version));
+        earlier.extend(answers.find(&name).ok_or(ValidateError::NeedsLookup(name))?.found);
+    }
+    let schemas = earlier.iter().flat_map(|found| &found.schema).filter(|it| it.schema_type() == SchemaType::Avro);
+    let types = schemas.filter_map(|schema| Some(schema.data_type(schema.record_named(None).ok()?)));
+    Ok(types.reduce(|before, mut next| {
+        next.inherit_names(&before);
+        next
+    }))
 }
 
 #[cfg(test)]

@@ -39,6 +39,7 @@ mod lookup;
 mod message_indexes;
 mod mismatch;
 mod numbers;
+mod other_registries;
 mod protobuf;
 mod registry;
 mod row;
@@ -49,7 +50,7 @@ mod times;
 mod validator;
 
 pub use bundle::Bundle;
-pub use data_type::{Branch, DataField, DataType, NamedTypes};
+pub use data_type::{Branch, DataField, DataType, FieldIdentity, NamedTypes};
 pub use decoder::{Decoded, DecodedMessage, Decoder, KeyDecoder};
 pub use encoder::{Encoder, EncoderChoice};
 pub use framing::{KEY_ID_HEADER, Part, VALUE_ID_HEADER};
@@ -58,6 +59,7 @@ pub use limits::TEXT_BYTES_MAX;
 pub use lookup::{LookupAnswer, ResolvedSchema, SchemaLookup, ValidateError};
 pub use message_indexes::{adopt_message_indexes, ambiguous_messages};
 pub use mismatch::{InvalidSchema, Mismatch};
+pub use other_registries::{OTHER_REGISTRY_HEADER, OtherRegistries};
 pub use protobuf::ClientLibrary;
 pub use registry::{
     Change, Code, Config, ContractSettings, Decision, Deleted, Entry, Imported, Level, Mode, Outcome, Record,

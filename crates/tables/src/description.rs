@@ -1,11 +1,12 @@
 //! What an export remembers between its runs.
 //!
-//! Format 2 has it in the footer of each Parquet file, because Polars reads no folder that has another kind of file
-//! with content. Format 1 has it in `_export.json`.
+//! From format 2 on, it is in the footer of each Parquet file, because Polars reads no folder that has another kind of
+//! file with content. Format 1 has it in `_export.json`. Format 3 adds the identities of fields.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::ErrorKind;
+use std::ops::RangeInclusive;
 use std::path::Path;
 
 use liftbridge_schemas::{DataField, NamedTypes};
@@ -14,8 +15,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::TableError;
 use crate::options::{TableOptions, TimesOfDay};
+use crate::renames::Renames;
 
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
 const FOOTER_KEY: &str = "liftbridge.export";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +35,8 @@ pub(crate) struct Description {
     pub(crate) times_of_day: TimesOfDay,
     #[serde(default = "named_types_of_format_1")]
     pub(crate) named_types: NamedTypes,
+    #[serde(default)]
+    pub(crate) renames: Renames,
     pub(crate) columns: Vec<DataField>,
     /// The fields with an integer that a double would round.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -61,6 +65,7 @@ impl Description {
             column_prefix: options.column_prefix.clone().unwrap_or_else(usual_prefix),
             times_of_day: options.times_of_day.unwrap_or_default(),
             named_types: NamedTypes::Decoded,
+            renames: Renames::Joined,
             columns: Vec::new(),
             large_integers: BTreeSet::new(),
             passed: BTreeMap::new(),
@@ -70,6 +75,10 @@ impl Description {
     /// The description for the next file.
     pub(crate) fn next(&self, columns: Vec<DataField>, large_integers: BTreeSet<String>) -> Self {
         Self { format: FORMAT, sequence: self.sequence.saturating_add(1), columns, large_integers, ..self.clone() }
+    }
+
+    pub(crate) fn has_identities(&self) -> bool {
+        self.format >= 3
     }
 
     pub(crate) fn agrees_with(&self, options: &TableOptions) -> bool {
@@ -87,7 +96,7 @@ impl Description {
         let footer = ParquetMetaDataReader::new().parse_and_finish(&file).map_err(|error| unreadable(path, &error))?;
         let mut entries = footer.file_metadata().key_value_metadata().into_iter().flatten();
         let text = entries.find(|entry| entry.key == FOOTER_KEY).and_then(|entry| entry.value.as_ref());
-        text.map(|text| Self::parse(path, text.as_bytes(), FORMAT)).transpose()
+        text.map(|text| Self::parse(path, text.as_bytes(), 2..=FORMAT)).transpose()
     }
 
     pub(crate) fn of_format_1(path: &Path) -> Result<Option<Self>, TableError> {
@@ -95,12 +104,12 @@ impl Description {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             read => read.map_err(TableError::at(path))?,
         };
-        Self::parse(path, bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes), 1).map(Some)
+        Self::parse(path, bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes), 1..=1).map(Some)
     }
 
-    fn parse(path: &Path, json: &[u8], format: u32) -> Result<Self, TableError> {
+    fn parse(path: &Path, json: &[u8], formats: RangeInclusive<u32>) -> Result<Self, TableError> {
         let found: Self = serde_json::from_slice(json).map_err(|error| unreadable(path, &error))?;
-        if found.format == format {
+        if formats.contains(&found.format) {
             Ok(found)
         } else {
             Err(unreadable(path, &format!("it has format {}", found.format)))

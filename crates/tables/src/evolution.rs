@@ -10,6 +10,7 @@ use std::sync::Arc;
 use liftbridge_schemas::{Branch, DataField, DataType};
 
 use crate::options::TimesOfDay;
+use crate::renames::{Renames, has_name, identity_with, key_of, known_key};
 use crate::routes::{Route, Routes, Step};
 use crate::widening::{holds_as_text, wider_number};
 
@@ -22,6 +23,7 @@ const ALTERNATIVES_MAX: usize = 64;
 #[derive(Clone, Copy)]
 pub(crate) struct Rules {
     pub(crate) times_of_day: TimesOfDay,
+    pub(crate) renames: Renames,
     /// Then longs and doubles do not share a column, because readers would round the longs.
     pub(crate) has_large_integers: bool,
 }
@@ -30,6 +32,7 @@ pub(crate) struct Rules {
 pub(crate) struct Evolution<'a> {
     columns: &'a mut Vec<DataField>,
     columns_max: usize,
+    /// By the key of their field: see [`crate::renames`].
     by_field: HashMap<String, Vec<usize>>,
     /// In lower case, because DuckDB and Spark do not tell `id` from `ID`.
     taken_names: HashSet<String>,
@@ -47,20 +50,66 @@ impl<'a> Evolution<'a> {
     pub(crate) fn new(columns: &'a mut Vec<DataField>, columns_max: usize, mut taken_names: HashSet<String>) -> Self {
         let mut by_field = HashMap::<_, Vec<_>>::new();
         for (position, column) in columns.iter().enumerate() {
-            by_field.entry(column.source.as_ref().unwrap_or(&column.name).clone()).or_default().push(position);
+            by_field.entry(key_of(column).to_owned()).or_default().push(position);
             taken_names.insert(column.name.to_lowercase());
         }
         Self { columns, columns_max, by_field, taken_names }
     }
 
-    /// Widens and adds columns until each value of the field has one. Returns none if there is no room.
-    pub(crate) fn fit(&mut self, new: &DataField, rules: Rules) -> Vec<Route> {
-        let DataField { name: field, data_type, record_name, .. } = new;
+    /// Widens and adds columns until each value of these fields has one. A field gets none if there is no room.
+    /// `has_large_integers` is asked about each name that a field has had.
+    pub(crate) fn fit(
+        &mut self,
+        fields: &[&DataField],
+        rules: Rules,
+        has_large_integers: impl Fn(&str) -> bool,
+    ) -> Routes {
+        let siblings = HashSet::from_iter(fields.iter().map(|field| field.name.as_str()));
+        let mut routes = Routes::new();
+        // A renamed field takes its column before a new field with its former name can.
+        let mut fields = fields.to_vec();
+        fields.sort_by_key(|field| !field.former_names().any(|name| siblings.contains(name.as_str())));
+        for field in fields {
+            let key = match rules.renames {
+                Renames::Split => field.name.clone(),
+                Renames::Joined => self.key_for(field, &siblings),
+            };
+            let before = self.by_field.get(&key).and_then(|positions| positions.first());
+            let identity = identity_with(before.map(|position| &self.columns[*position]), &key, field);
+            let mut names = identity.names.iter().chain([&key]);
+            let rules = Rules { has_large_integers: names.any(|name| has_large_integers(name)), ..rules };
+            routes.insert(field.name.clone(), self.fit_field(&key, field, rules));
+            for position in self.by_field.get(&key).into_iter().flatten() {
+                self.columns[*position].identity.clone_from(&identity);
+            }
+        }
+        routes
+    }
+
+    fn key_for(&self, field: &DataField, siblings: &HashSet<&str>) -> String {
+        if let Some(key) = known_key(self.columns, field, siblings) {
+            return key.to_owned();
+        }
+        let mut key = field.name.clone();
+        let mut number = 1;
+        // Older messages with this name belong to the column of the field that has given it up.
+        let is_given_up = field.identity.numbers.is_empty() && self.columns.iter().any(|it| has_name(it, &field.name));
+        while self.by_field.contains_key(&key)
+            || if number == 1 { is_given_up } else { siblings.contains(key.as_str()) }
+        {
+            number += 1;
+            key = format!("{}__{number}", field.name);
+        }
+        key
+    }
+
+    fn fit_field(&mut self, field: &str, new: &DataField, rules: Rules) -> Vec<Route> {
+        let DataField { data_type, record_name, .. } = new;
         let mut alternatives = Vec::new();
         Alternative { steps: Vec::new(), end: data_type, record_name: record_name.as_deref() }
             .split(rules, &mut alternatives);
         if alternatives.len() > ALTERNATIVES_MAX {
-            return self.fit(&DataField::new(field, with_unions_as_json(data_type)), rules);
+            return self.fit_field(field, &DataField::new(field, with_unions_as_json(data_type)), rules);
         }
         let mut free = self.by_field.get(field).cloned().unwrap_or_default();
         if free.is_empty() && alternatives.len() > 1 {
@@ -214,7 +263,7 @@ fn widen(column: &mut DataType, end: &DataType, rules: Rules) -> Option<Routes> 
         (DataType::List(inner) | DataType::Map(inner), _) => widen(inner, end, rules),
         (DataType::Record(columns), DataType::Record(fields)) => {
             let mut evolution = Evolution::new(columns, RECORD_FIELDS_MAX, HashSet::new());
-            let routes = Routes::from_iter(fields.iter().map(|it| (it.name.clone(), evolution.fit(it, rules))));
+            let routes = evolution.fit(&Vec::from_iter(fields), rules, |_| rules.has_large_integers);
             let is_plain = routes
                 .iter()
                 .all(|(name, own)| matches!(&own[..], [only] if only.column == *name && !only.changes_values()));
@@ -238,17 +287,13 @@ fn with_unions_as_json(data_type: &DataType) -> DataType {
     }
 }
 
-/// The paths of the columns that have another name than their field, such as `after.at__timestamp`.
-pub(crate) fn renamed_columns(columns: &[DataField]) -> Vec<String> {
+/// The paths of the columns that stand beside the first one of their field, such as `after.at__timestamp`.
+pub(crate) fn columns_beside(columns: &[DataField]) -> Vec<String> {
     let mut paths = Vec::new();
     for column in columns {
         paths.extend(column.source.is_some().then(|| column.name.clone()));
-        let mut end = &column.data_type;
-        while let DataType::List(inner) | DataType::Map(inner) = end {
-            end = inner;
-        }
-        if let DataType::Record(fields) = end {
-            paths.extend(renamed_columns(fields).iter().map(|path| format!("{}.{path}", column.name)));
+        if let DataType::Record(fields) = column.data_type.innermost() {
+            paths.extend(columns_beside(fields).iter().map(|path| format!("{}.{path}", column.name)));
         }
     }
     paths

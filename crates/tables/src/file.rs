@@ -46,6 +46,10 @@ impl ParquetFile {
     /// Returns whether a part of the row is in the column `_rest`.
     pub(crate) fn add(&mut self, row: &Row<'_>, placed: PlacedRow<'_>) -> Result<bool, ParquetError> {
         let mut is_filled = vec![false; self.field_count];
+        if let Some(PlacedCell { column, json }) = placed.message_type {
+            is_filled[column] = true;
+            self.columns.put_json(HEAD.len() + column, &json);
+        }
         let mut rest = Vec::new();
         for Placed { member, cells, mut has_rest } in placed.members {
             for PlacedCell { column, json } in cells {

@@ -13,8 +13,9 @@ use crate::cell::{DECIMAL_DIGITS_MAX, has_large_integer, is_large_integer};
 use crate::description::Description;
 use crate::evolution::{Evolution, Rules};
 use crate::options::TimesOfDay;
+use crate::renames::Renames;
 use crate::routes::{Routes, choose};
-use crate::row::{Content, DECODED_KEY, HEAD, Row, TAIL};
+use crate::row::{Content, DECODED_KEY, HEAD, MESSAGE_TYPE, Row, TAIL};
 use crate::widening::{fits_text, holds_as_text, wider_number};
 
 /// Further fields get no column. Some messages have ids as names.
@@ -37,7 +38,9 @@ pub(crate) struct Layout {
     /// The columns that have the names of their fields.
     positions: HashMap<String, usize>,
     key_column: String,
+    message_type_column: String,
     times_of_day: TimesOfDay,
+    renames: Renames,
     /// In lower case, because DuckDB and Spark do not tell `id` from `ID`.
     taken_names: HashSet<String>,
     schemas: BTreeMap<Origin, Routes>,
@@ -75,6 +78,8 @@ struct Sample {
 #[derive(Default)]
 pub(crate) struct PlacedRow<'a> {
     pub(crate) members: Vec<Placed<'a>>,
+    /// The full name of its Protobuf message.
+    pub(crate) message_type: Option<PlacedCell<'a>>,
     /// Whether its value is an object, and so has become members.
     pub(crate) is_object: bool,
 }
@@ -101,7 +106,9 @@ impl Layout {
             samples: Vec::new(),
             positions: HashMap::new(),
             key_column: format!("{prefix}{DECODED_KEY}"),
+            message_type_column: format!("{prefix}{MESSAGE_TYPE}"),
             times_of_day: description.times_of_day,
+            renames: description.renames,
             taken_names: HEAD
                 .into_iter()
                 .chain(TAIL)
@@ -164,6 +171,9 @@ impl Layout {
                 vec![member],
             );
         }
+        if let Content::Decoded(Decoded { message_type: Some(name), .. }, _) = row.content {
+            placed.message_type = self.place_message_type(name);
+        }
         let Some(mut members) = row.content.members() else { return placed };
         placed.is_object = true;
         match row.content {
@@ -190,6 +200,11 @@ impl Layout {
         }
         placed.members.extend(members.into_iter().map(|member| self.place_by_value(member)));
         placed
+    }
+
+    fn place_message_type<'a>(&mut self, name: &str) -> Option<PlacedCell<'a>> {
+        let column = self.admit(&self.message_type_column.clone(), &DataType::Text)?;
+        Some(PlacedCell { column, json: serde_json::json!(name).to_string().into() })
     }
 
     fn place_by_schema<'a>(
@@ -223,7 +238,7 @@ impl Layout {
     }
 
     fn fit(&mut self, fields: &[DataField]) -> Routes {
-        for DataField { name, .. } in fields {
+        for name in fields.iter().flat_map(|field| field.identity.names.iter().chain([&field.name])) {
             if let Some(&position) = self.positions.get(name) {
                 self.settle_column(position);
                 self.samples[position] = None;
@@ -231,12 +246,9 @@ impl Layout {
         }
         let before = self.columns.clone();
         let mut evolution = Evolution::new(&mut self.columns, COLUMNS_MAX, self.taken_names.clone());
-        let mut routes = Routes::new();
-        for field @ DataField { name, .. } in fields.iter().filter(|it| (1..=NAME_BYTES_MAX).contains(&it.name.len())) {
-            let rules =
-                Rules { times_of_day: self.times_of_day, has_large_integers: self.large_integers.contains(name) };
-            routes.insert(name.clone(), evolution.fit(field, rules));
-        }
+        let fields = Vec::from_iter(fields.iter().filter(|field| (1..=NAME_BYTES_MAX).contains(&field.name.len())));
+        let rules = Rules { times_of_day: self.times_of_day, renames: self.renames, has_large_integers: false };
+        let routes = evolution.fit(&fields, rules, |name| self.large_integers.contains(name));
         self.has_grown |= self.columns != before;
         self.index_new_columns();
         routes

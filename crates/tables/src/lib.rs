@@ -5,6 +5,7 @@
 //! | [`Table`] | takes the rows of one partition after the other, and decides when a file ends |
 //! | `layout` | the columns for the fields of messages; it only grows |
 //! | `evolution`, `routes` | fit those columns to each version of a schema, and lead its values into them |
+//! | `renames` | keeps a renamed field in its column |
 //! | `columns`, `cell` | turn JSON into Parquet's values and levels |
 //! | `file`, `folder` | a file that appears when it is complete, and the position that the names of the files are |
 //!
@@ -19,6 +20,7 @@ mod file;
 mod folder;
 mod layout;
 mod options;
+mod renames;
 mod routes;
 mod row;
 mod table;
@@ -28,5 +30,6 @@ mod widening;
 
 pub use error::TableError;
 pub use options::{TableOptions, TimesOfDay};
+pub use renames::Renamed;
 pub use row::{Content, Row};
 pub use table::{FinishedFile, Source, Table};

@@ -34,6 +34,9 @@ pub(crate) const TAIL: [(&str, DataType); 6] = [
 /// The column that a table has once a key has a schema.
 pub(crate) const DECODED_KEY: &str = "key_decoded";
 
+/// The column that a table has once a value is a Protobuf message. One schema can have many of those.
+pub(crate) const MESSAGE_TYPE: &str = "message_type";
+
 /// One message.
 #[derive(Clone, Debug)]
 pub struct Row<'a> {

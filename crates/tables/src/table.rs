@@ -8,11 +8,12 @@ use liftbridge_schemas::{DataField, NamedTypes};
 use liftbridge_types::{Offset, Timestamp};
 
 use crate::error::TableError;
-use crate::evolution::renamed_columns;
+use crate::evolution::columns_beside;
 use crate::file::ParquetFile;
 use crate::folder::{FileName, Folder};
 use crate::layout::Layout;
 use crate::options::TableOptions;
+use crate::renames::{Renamed, look_alike, renamed_fields};
 use crate::row::{Content, Row};
 
 /// The stream of an export.
@@ -42,6 +43,8 @@ pub struct FinishedFile {
     pub has_new_columns: bool,
     /// The new columns that stand beside the one of their field, such as `after.at__timestamp`.
     pub added_beside: Vec<String>,
+    /// The fields that are split, and those that this file is the first to have in a column with another name.
+    pub renamed: Vec<Renamed>,
 }
 
 /// Writes the rows of one partition after the other, each in the order of their offsets.
@@ -79,6 +82,12 @@ impl Table {
     /// How its rows must be decoded.
     pub fn named_types(&self) -> NamedTypes {
         self.folder.description().named_types
+    }
+
+    /// Whether it should also [expect](Self::expect) rows that are written already. The folders of earlier releases do
+    /// not know the Protobuf numbers of their columns, and so would not notice a renamed field.
+    pub fn needs_earlier_rows(&self) -> bool {
+        !self.folder.description().has_identities()
     }
 
     /// Whether the folder had no export before.
@@ -144,14 +153,26 @@ impl Table {
             return Ok(None);
         };
         let before = self.folder.description();
-        let has_new_columns = self.folder.has_files() && columns != before.columns;
-        let known: HashSet<_> = renamed_columns(&before.columns).into_iter().collect();
-        let mut added_beside = renamed_columns(&columns);
+        let has_new_columns = self.folder.has_files() && !look_alike(&columns, &before.columns);
+        let known: HashSet<_> = columns_beside(&before.columns).into_iter().collect();
+        let mut added_beside = columns_beside(&columns);
         added_beside.retain(|path| !known.contains(path));
+        let told = renamed_fields(&before.columns, "");
+        let mut renamed = Vec::from_iter(renamed_fields(&columns, ""));
+        renamed.retain(|field| matches!(field, Renamed::Split(_)) || !told.contains(field));
         let description = before.next(columns, self.layout.large_integers().clone());
         let bytes = parquet.finish(&description).map_err(TableError::at(&self.folder.unfinished()))?;
         let path = self.folder.keep(name, description)?;
-        Ok(Some(FinishedFile { path, bytes, rows, rows_with_rest, undecoded_rows, has_new_columns, added_beside }))
+        Ok(Some(FinishedFile {
+            path,
+            bytes,
+            rows,
+            rows_with_rest,
+            undecoded_rows,
+            has_new_columns,
+            added_beside,
+            renamed,
+        }))
     }
 }
 

@@ -1,3 +1,5 @@
+mod renames;
+
 use std::fs::{self, File};
 use std::path::Path;
 
@@ -16,6 +18,10 @@ fn open(folder: &Path) -> Table {
 
 fn plain(json: &str) -> Content<'_> {
     Content::Plain(json.as_bytes())
+}
+
+fn decoded_by(schema_id: i32, json: &str) -> Decoded {
+    Decoded { schema_id, record: RecordType::default(), message_type: None, json: json.to_owned() }
 }
 
 fn row(offset: u64, content: Content<'_>) -> Row<'_> {
@@ -123,7 +129,7 @@ fn nested_values_keep_their_nulls_and_empty_lists() {
         r#"{"items": [], "sums": {}}"#,
         r#"{"items": [{"n": 1, "other": 2}], "sums": null}"#,
     ];
-    let decoded = decoded.map(|json| Decoded { schema_id: 1, record: RecordType::default(), json: json.to_owned() });
+    let decoded = decoded.map(|json| decoded_by(1, json));
     let (folder, data_type) = (tempfile::tempdir().unwrap(), DataType::Record(fields));
     let files = write(&mut open(folder.path()), decoded.iter().map(|it| Content::Decoded(it, &data_type)));
     let expected = [
@@ -156,15 +162,15 @@ fn assert_refuses_other_streams(folder: &Path) {
 
 /// Later releases must go on in the folders of this one.
 #[test]
-fn the_description_of_format_2_stays_the_same_and_names_its_stream() {
+fn the_description_of_format_3_stays_the_same_and_names_its_stream() {
     let folder = tempfile::tempdir().unwrap();
     let files = write(&mut open(folder.path()), [plain(r#"{"n": 1}"#)]);
     open(folder.path()).pass(0, Offset::new(5)).unwrap();
     let reader = SerializedFileReader::new(File::open(&files[0].path).unwrap()).unwrap();
     let footer = &reader.metadata().file_metadata().key_value_metadata().unwrap()[0];
     let text = concat!(
-        r#"{"format":2,"stream":"orders","created":7,"sequence":1,"column_prefix":"_","times_of_day":"time","#,
-        r#""named_types":"decoded","columns":[{"name":"n","data_type":"long"}]}"#
+        r#"{"format":3,"stream":"orders","created":7,"sequence":1,"column_prefix":"_","times_of_day":"time","#,
+        r#""named_types":"decoded","renames":"joined","columns":[{"name":"n","data_type":"long"}]}"#
     );
     assert_eq!([footer.key.as_str(), footer.value.as_ref().unwrap()], ["liftbridge.export", text]);
     assert!(["_stream-7", "_passed-0-5"].iter().all(|name| folder.path().join(name).exists()));
@@ -207,8 +213,7 @@ fn a_type_that_its_column_cannot_hold_gets_a_column_beside_it() {
         (DataType::Double, "0.5", "v: null, v__text: null, v__double: [0.5]"),
     ] {
         let data_type = record("after", record("v", DataType::List(item.into())));
-        let decoded =
-            Decoded { schema_id: 1, record: RecordType::default(), json: format!(r#"{{"after":{{"v":[{items}]}}}}"#) };
+        let decoded = decoded_by(1, &format!(r#"{{"after":{{"v":[{items}]}}}}"#));
         let files = write(&mut open(folder.path()), [Content::Decoded(&decoded, &data_type)]);
         assert_eq!(rows(&files[0]), [format!("after={{{wanted}}} _schema_id=1")]);
     }
@@ -221,7 +226,7 @@ fn a_decimal_with_more_digits_stays_in_its_column() {
     for (precision, scale, amount) in [(10, 2, "10.50"), (12, 2, "1234567890.25"), (6, 4, "1.2345")] {
         let data_type = record("after", record("amount", DataType::Decimal { precision, scale }));
         let json = format!(r#"{{"after":{{"amount":{amount}}}}}"#);
-        let decoded = Decoded { schema_id: 1, record: RecordType::default(), json };
+        let decoded = decoded_by(1, &json);
         let files = write(&mut open(folder.path()), [Content::Decoded(&decoded, &data_type)]);
         assert_eq!(rows(&files[0]), [format!("after={{amount: {amount}}} _schema_id=1")]);
     }

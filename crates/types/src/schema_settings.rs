@@ -71,6 +71,8 @@ pub struct SchemaSettings {
     pub key: PartSettings,
     /// Whether a message that does not fit is stored, and only counted.
     pub only_counts: bool,
+    /// See [`Self::OTHER_REGISTRIES`].
+    pub other_registries: Vec<String>,
 }
 
 /// The configs for one part of a message.
@@ -143,11 +145,21 @@ impl SchemaSettings {
     pub const KEY_SUBJECT: &str = "liftbridge.schema.key.subject";
     /// The config that is `refuse` or `count`.
     pub const FAILURES: &str = "liftbridge.schema.failures";
+    /// The config in which links name the messages whose schema ids come from another registry. It has the names of
+    /// the links that merge them, [`Self::WHOLE_MIRROR`] and [`Self::STORED_BEFORE`], with spaces between. Clients can
+    /// only remove it.
+    pub const OTHER_REGISTRIES: &str = "liftbridge.schema.other.registries";
+    /// Stands for all messages of a stream, for as long as it is a mirror.
+    pub const WHOLE_MIRROR: &str = "*";
+    /// With a time in nanoseconds behind it, it stands for the messages from before a mirror became writable.
+    pub const STORED_BEFORE: &str = "<";
 
     /// The settings that these configs mean.
     pub fn of(configs: &TopicConfigs) -> Self {
         let only_counts = configs.get::<String>(Self::FAILURES).is_some_and(|it| it == "count");
-        Self { value: VALUE.read(configs), key: KEY.read(configs), only_counts }
+        let listed = configs.get::<String>(Self::OTHER_REGISTRIES).unwrap_or_default();
+        let other_registries = listed.split_whitespace().map(str::to_owned).collect();
+        Self { value: VALUE.read(configs), key: KEY.read(configs), only_counts, other_registries }
     }
 
     /// Whether anything is checked.

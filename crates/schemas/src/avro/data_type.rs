@@ -1,7 +1,10 @@
 //! The data type of an Avro schema.
 
-use super::{Avro, Logical, Shape, Type, TypeId};
-use crate::data_type::{Branch, DataField, DataType, TypeWalk};
+use super::{Avro, Field, Logical, Shape, Type, TypeId};
+use crate::data_type::{Branch, DataField, DataType, FieldIdentity, TypeWalk};
+
+/// A type has no more aliases of one field, because each use of a record copies them.
+const ALIASES_MAX: usize = 16;
 
 impl Avro {
     pub(crate) fn data_type(&self) -> DataType {
@@ -32,14 +35,20 @@ impl Avro {
                     data_type: self.data_type_of(*branch, walk),
                 }))
             }
-            (Shape::Record(record), _) if record.fields.is_empty() => DataType::Json,
-            (Shape::Record(record), _) => {
-                DataType::Record(Vec::from_iter(record.fields.iter().map(|field| DataField {
-                    record_name: self.record_name(field.type_id).map(|name| walk.name(name).to_owned()),
-                    ..DataField::new(walk.name(&field.name), self.data_type_of(field.type_id, walk))
-                })))
-            }
+            (Shape::Record(record), _) => DataType::record(record.fields.iter().map(|it| self.data_field(it, walk))),
         })
+    }
+
+    fn data_field(&self, field: &Field, walk: &mut TypeWalk<TypeId>) -> DataField {
+        let mut names = Vec::from_iter(field.aliases.iter().take(ALIASES_MAX).map(|it| walk.name(it).to_owned()));
+        if !names.is_empty() {
+            names.push(field.name.clone());
+        }
+        DataField {
+            record_name: self.record_name(field.type_id).map(|name| walk.name(name).to_owned()),
+            identity: FieldIdentity { names, ..FieldIdentity::default() },
+            ..DataField::new(walk.name(&field.name), self.data_type_of(field.type_id, walk))
+        }
     }
 
     fn record_name(&self, id: TypeId) -> Option<&str> {

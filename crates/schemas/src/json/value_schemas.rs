@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::documents::Node;
 use super::types::Types;
 use crate::budget::Budget;
-use crate::data_type::{Branch, DataType, NamedTypes, TypeWalk};
+use crate::data_type::{Branch, DataField, DataType, NamedTypes, TypeWalk};
 use crate::times::Form;
 
 /// What a schema says about one value.
@@ -85,32 +85,31 @@ impl<'a> ValueSchemas<'a> {
         // Many schemas have `properties` without `type`.
         let types = if self.types.or(Types::NULL) == Types::ALL { Types::OBJECT } else { self.types };
         walk.enter(first.address(), |walk| {
-            let branches = types.each().filter_map(|(_, one)| match one {
-                Types::BOOLEAN => Some(DataType::Boolean),
-                Types::INTEGER if types.and(Types::NUMBER) == Types::INTEGER => Some(DataType::Long),
-                Types::NUMBER => Some(DataType::Double),
-                Types::STRING => Some(match self.time_form().filter(|_| named_types == NamedTypes::Decoded) {
-                    Some(Form::Date) => DataType::Date,
-                    Some(_) => DataType::Instant,
-                    None => DataType::Text,
-                }),
-                Types::ARRAY => Some(DataType::List(self.item().data_type(named_types, walk).into())),
-                Types::OBJECT
-                    if named_types == NamedTypes::Decoded
-                        && let Some(value) = self.map_value() =>
-                {
-                    Some(DataType::Map(value.data_type(named_types, walk).into()))
-                }
-                Types::OBJECT => {
-                    let names = BTreeSet::from_iter(properties().flat_map(Node::members).map(|(name, _)| name));
-                    Some(DataType::record(
-                        names
-                            .into_iter()
-                            .map(|name| (walk.name(name), self.property(name).data_type(named_types, walk))),
-                    ))
-                }
-                _ => None,
-            });
+            let branches =
+                types.each().filter_map(|(_, one)| match one {
+                    Types::BOOLEAN => Some(DataType::Boolean),
+                    Types::INTEGER if types.and(Types::NUMBER) == Types::INTEGER => Some(DataType::Long),
+                    Types::NUMBER => Some(DataType::Double),
+                    Types::STRING => Some(match self.time_form().filter(|_| named_types == NamedTypes::Decoded) {
+                        Some(Form::Date) => DataType::Date,
+                        Some(_) => DataType::Instant,
+                        None => DataType::Text,
+                    }),
+                    Types::ARRAY => Some(DataType::List(self.item().data_type(named_types, walk).into())),
+                    Types::OBJECT
+                        if named_types == NamedTypes::Decoded
+                            && let Some(value) = self.map_value() =>
+                    {
+                        Some(DataType::Map(value.data_type(named_types, walk).into()))
+                    }
+                    Types::OBJECT => {
+                        let names = BTreeSet::from_iter(properties().flat_map(Node::members).map(|(name, _)| name));
+                        Some(DataType::record(names.into_iter().map(|name| {
+                            DataField::new(walk.name(name), self.property(name).data_type(named_types, walk))
+                        })))
+                    }
+                    _ => None,
+                });
             DataType::union(branches.map(|data_type| Branch { wrapper: None, data_type }))
         })
     }

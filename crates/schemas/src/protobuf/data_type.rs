@@ -5,7 +5,7 @@ use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use super::Protobuf;
 use super::named_types::NamedType;
 use super::similar_names::declared;
-use crate::data_type::{DataType, NamedTypes, TypeWalk};
+use crate::data_type::{DataField, DataType, FieldIdentity, NamedTypes, TypeWalk};
 use crate::language::RecordType;
 
 /// The types whose JSON is not that of their fields, besides `Timestamp` and the wrappers.
@@ -27,12 +27,13 @@ fn of_message(message: &MessageDescriptor, named_types: NamedTypes, walk: &mut W
         _ if well_known == "Timestamp" => DataType::Instant,
         _ if WITH_OWN_JSON.contains(&well_known) => DataType::Json,
         Some(wrapped) if well_known.ends_with("Value") => of_field(&wrapped, named_types, walk),
-        _ => {
-            let fields = Vec::from_iter(message.fields());
-            DataType::record(
-                fields.iter().map(|field| (walk.name(declared(field.name())), of_field(field, named_types, walk))),
-            )
-        }
+        _ => DataType::record(message.fields().map(|field| {
+            let numbers = [(walk.name(message.full_name()).to_owned(), field.number())].into();
+            DataField {
+                identity: FieldIdentity { numbers, ..FieldIdentity::default() },
+                ..DataField::new(walk.name(declared(field.name())), of_field(&field, named_types, walk))
+            }
+        })),
     })
 }
 

@@ -25,8 +25,13 @@ macro_rules! field {
 }
 
 /// The topic configs without a row that a mirror does not get from its source. It gets all others.
-pub(super) const CONFIGS_OF_EACH_CLUSTER: [&str; 4] =
-    [TopicConfigs::MIRROR, TopicConfigs::INFLOW, TopicConfigs::LOCAL_RETENTION_BYTES, "remote.log.copy.disable"];
+pub(super) const CONFIGS_OF_EACH_CLUSTER: [&str; 5] = [
+    TopicConfigs::MIRROR,
+    TopicConfigs::INFLOW,
+    TopicConfigs::LOCAL_RETENTION_BYTES,
+    SchemaSettings::OTHER_REGISTRIES,
+    "remote.log.copy.disable",
+];
 
 const CHECKS: &[&str] = &["off", "id", "full", "plain"];
 

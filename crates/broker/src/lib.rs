@@ -167,7 +167,7 @@ pub use liftbridge_partition::{
 pub use link_service::{DegradedLink, FailoverReadiness, FirstStream, LinkService, MirroredStream};
 pub use links::{
     CopiedState, FoundPositions, Outputs, PositionCopy, PositionKind, Positions, QueueDefinition, QueueReplays,
-    ReplaysCopy, ReplaysOutcome, SharedLetters,
+    RegistrySubjects, ReplaysCopy, ReplaysOutcome, SharedLetters,
 };
 pub use long_work::run_long_work;
 pub use mqtt::{HeldSession, KickMqttSession, MessageSource, OpenedSession, SessionSave, TopicError, TopicStream};
@@ -184,8 +184,8 @@ pub use queues::{
     BlockedQueue, CopyRight, DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, Discard, GiveQueue,
     IfGone, PutQueue, PutQueueMode, QueuePartition, QueuePlan, QueueWorker, ReadDeadLetters, RemoveQueue, Replay,
     ReplayObstacle, SETTLE_TICKETS_MAX, SeekQueue, SeekTo, SettleResult, StoredDeadLetter, StreamsChange,
-    TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage, UseQueue, named_streams, own_streams_of, rights_for_copies,
-    targets_of,
+    TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage, UnfinishedJobs, UseQueue, named_streams, own_streams_of,
+    rights_for_copies, targets_of,
 };
 pub use read::{
     JoinGroupError, LeaveGroupError, LedPartition, NotLed, PartitionMove, ReportCoordinatorError, SeekMode,

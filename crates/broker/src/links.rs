@@ -15,7 +15,7 @@ use liftbridge_auth::{Authorized, Owner};
 use liftbridge_boxed::boxed;
 use liftbridge_coordinator::WARNING_PREFIX;
 use liftbridge_metadata_raft::{
-    ClusterState, Command, FAILOVER_LEVEL, LINKS_LEVEL, LogIndex, Part, QueueOwner, Stream,
+    ClusterState, Command, FAILOVER_LEVEL, LINK_VERSIONS_LEVEL, LINKS_LEVEL, LogIndex, Part, QueueOwner, Stream,
 };
 use liftbridge_partition::{Publish, SwitchPhase};
 use liftbridge_schemas::{Change, Deleted, View};
@@ -29,6 +29,7 @@ pub use liftbridge_groups::PositionCopy;
 pub use self::positions::{FoundPositions, Outputs, PositionKind, Positions, QueueDefinition};
 pub use self::queue_states::CopiedState;
 pub use self::replays::{QueueReplays, ReplaysCopy, ReplaysOutcome, SharedLetters};
+pub use self::subjects::RegistrySubjects;
 use crate::broker::LinkCalls;
 use crate::errors::{LinkError, LinkRefusal};
 use crate::housekeeping::{CopyStart, CopyingLink, TrackLinkError};
@@ -128,6 +129,11 @@ impl LinkCalls<'_> {
     /// When one is too old.
     pub fn check_failover_level(self) -> Result<(), LinkError> {
         Ok(self.broker.check_level(FAILOVER_LEVEL)?)
+    }
+
+    /// Whether all servers know the commands of [`LINK_VERSIONS_LEVEL`].
+    pub fn has_link_versions_level(self) -> bool {
+        self.broker.check_level(LINK_VERSIONS_LEVEL).is_ok()
     }
 
     /// Commits a command, and waits until this server has carried it out.

@@ -17,6 +17,7 @@
 //! | `describing`, `seeking`, `replaying` | what operators ask |
 
 mod catching_up;
+mod counting;
 mod dead_lettering;
 mod definitions;
 mod describing;
@@ -41,6 +42,7 @@ use liftbridge_metadata_raft::{LogIndex, QUEUES_LEVEL, Queue, QueuedStream};
 use liftbridge_queues::{QueueError, StateId, StreamPartition, failed_stream};
 use liftbridge_types::{BrokerId, NAME_BYTES_MAX, Offset};
 
+pub use counting::UnfinishedJobs;
 pub use definitions::{PutQueue, PutQueueMode, QueuePlan, RemoveQueue, StreamsChange};
 pub use describing::{DescribedQueue, QueuePartition};
 pub use owners::{BlockedQueue, CopyRight, GiveQueue, rights_for_copies};

@@ -87,8 +87,16 @@ impl<'a> SchemaCalls<'a> {
     /// The topic configs about checks that a stream has. `None` if there is no such stream.
     pub fn checks_of(self, _request: &Authorized<()>, stream: &str) -> Option<TopicConfigs> {
         let stream = self.broker.agreed(stream)?;
-        let own = stream.overrides.topic_configs.iter().filter(|(name, _)| SchemaSettings::has_config(name));
-        Some(own.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+        let configs = &stream.overrides.topic_configs;
+        let own = configs.iter().filter(|(name, _)| SchemaSettings::has_config(name));
+        let mut checks = TopicConfigs::from_iter(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        // In the restored copy of a mirror, publishers write with the ids of this cluster's registry.
+        let mut listed = SchemaSettings::of(configs).other_registries;
+        listed.retain(|link| link != SchemaSettings::WHOLE_MIRROR || configs.is_mirror());
+        if !listed.is_empty() {
+            checks.set(SchemaSettings::OTHER_REGISTRIES, &listed.join(" "));
+        }
+        Some(checks)
     }
 
     /// The chosen subjects of all streams.

@@ -3,9 +3,9 @@
 use liftbridge_client::{Client, ReceivedMessage};
 use liftbridge_commitlog::empty_means_null;
 use liftbridge_schemas::{
-    DataType, Decoded, DecodedMessage, Decoder, KEY_ID_HEADER, KeyDecoder, Part, VALUE_ID_HEADER,
+    DataType, Decoded, DecodedMessage, Decoder, KEY_ID_HEADER, KeyDecoder, OtherRegistries, Part, VALUE_ID_HEADER,
 };
-use liftbridge_types::{SchemaSettings, TopicConfigs};
+use liftbridge_types::{SchemaSettings, Timestamp, TopicConfigs};
 
 use crate::failure::Failure;
 use crate::known_schemas::{KnownSchemas, checks_of};
@@ -14,11 +14,13 @@ use crate::known_schemas::{KnownSchemas, checks_of};
 pub(crate) struct Decoding {
     values: Decoder,
     keys: KeyDecoder,
+    other_registries: OtherRegistries,
     pub(crate) schemas: KnownSchemas,
 }
 
 /// What decoding needs of a message.
 pub(crate) struct Encoded<'a> {
+    pub(crate) time: Timestamp,
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: &'a [u8],
     pub(crate) headers: Vec<(&'a [u8], &'a [u8])>,
@@ -33,7 +35,7 @@ pub(crate) enum MessagePart {
 impl<'a> Encoded<'a> {
     pub(crate) fn of(message: &'a ReceivedMessage) -> Self {
         let headers = message.headers.iter().map(|(name, value)| (name.as_bytes(), &value[..])).collect();
-        Self { key: message.key.as_deref(), value: &message.value, headers }
+        Self { time: message.time, key: message.key.as_deref(), value: &message.value, headers }
     }
 
     pub(crate) fn is_null(&self) -> bool {
@@ -41,8 +43,11 @@ impl<'a> Encoded<'a> {
     }
 
     fn part(&self, bytes: &'a [u8], id_header: &str) -> Part<'a> {
-        let header = self.headers.iter().rfind(|(name, _)| *name == id_header.as_bytes());
-        Part { bytes, header: header.map(|(_, value)| *value) }
+        Part { bytes, header: self.last_header(id_header) }
+    }
+
+    fn last_header(&self, wanted: &str) -> Option<&'a [u8]> {
+        self.headers.iter().rfind(|(name, _)| *name == wanted.as_bytes()).map(|(_, value)| *value)
     }
 }
 
@@ -51,7 +56,14 @@ impl Decoding {
         let settings = checks_of(client, stream).await?.unwrap_or_else(|| SchemaSettings::of(&TopicConfigs::default()));
         let values = Decoder::of_stream(stream, &settings);
         let keys = KeyDecoder::of_stream(stream, &settings);
-        Ok(Self { values, keys, schemas: KnownSchemas::new(client) })
+        let other_registries = OtherRegistries::of_stream(&settings);
+        Ok(Self { values, keys, other_registries, schemas: KnownSchemas::new(client) })
+    }
+
+    /// Fails if the value has a schema id that only the registry of another cluster can explain.
+    pub(crate) fn check_registry(&self, message: &Encoded<'_>) -> Result<(), String> {
+        let value = message.part(message.value, VALUE_ID_HEADER);
+        self.other_registries.check(value, message.time, |name| message.last_header(name))
     }
 
     /// A value without a schema gets a reason.
@@ -59,9 +71,9 @@ impl Decoding {
         DecodedMessage { key: self.decode_key(message).await, value: self.decode_value(message).await }
     }
 
-    /// A value without a schema stays as it is. The schemas tell afterwards whether an outage is why a part is missing.
+    /// A value without a schema stays as it is. The schemas tell afterwards whether an obstacle has left a part out.
     pub(crate) async fn decode_if_encoded(&mut self, message: &Encoded<'_>) -> DecodedMessage {
-        self.schemas.forget_outage();
+        self.schemas.forget_obstacle();
         if self.values.expects_schema(message.part(message.value, VALUE_ID_HEADER)) {
             return self.decode(message).await;
         }
@@ -78,6 +90,7 @@ impl Decoding {
 
     async fn decode_key(&mut self, message: &Encoded<'_>) -> Option<Decoded> {
         let key = message.part(message.key?, KEY_ID_HEADER);
+        self.other_registries.check(key, message.time, |name| message.last_header(name)).ok()?;
         let decoder = self.schemas.give_to(|answers| self.keys.for_key(key, answers)).await.ok()??;
         self.schemas.give_to(|answers| decoder.decode(key, answers)).await.ok()
     }
@@ -86,6 +99,9 @@ impl Decoding {
         let value = message.part(message.value, VALUE_ID_HEADER);
         if !self.values.has_work(value, || message.is_null()) {
             return None;
+        }
+        if let Err(reason) = self.check_registry(message) {
+            return Some(Err(reason));
         }
         Some(self.schemas.give_to(|answers| self.values.decode(value, answers)).await)
     }

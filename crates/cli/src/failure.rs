@@ -50,6 +50,8 @@ pub(crate) enum Failure {
     Table(#[from] liftbridge_tables::TableError),
     #[error("{count} partitions are not exported to their end: run the command again when they can be read")]
     NotExported { count: usize },
+    #[error("{0}")]
+    IdOfOtherRegistry(String),
     #[error("the archive has faults: see the list on standard output")]
     ArchiveFaults,
     #[error(transparent)]

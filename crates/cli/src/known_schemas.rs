@@ -4,8 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use liftbridge_client::{Client, Code, RegisteredSchema, SchemaDefinition, SchemaError, SchemaName, SchemaSettings};
+use liftbridge_client::{
+    CallError, Client, Code, LinkedStream, RegisteredSchema, SchemaDefinition, SchemaError, SchemaName, SchemaSettings,
+};
 use liftbridge_schemas::{Bundle, LookupAnswer, NamedTypes, ResolvedSchema, Schema, SchemaLookup, ValidateError};
+use liftbridge_types::internal_streams::SCHEMAS;
 
 use crate::failure::Failure;
 
@@ -21,7 +24,7 @@ pub(crate) struct KnownSchemas {
     answers: BTreeMap<SchemaName, Known>,
     /// When the current work began. No answer expires during it, so it ends.
     began: Instant,
-    outage: Option<SchemaError>,
+    obstacle: Option<SchemaError>,
     /// It holds for the schemas that are compiled later.
     pub(crate) named_types: NamedTypes,
 }
@@ -47,7 +50,7 @@ impl KnownSchemas {
             client: client.clone(),
             answers: BTreeMap::new(),
             began: Instant::now(),
-            outage: None,
+            obstacle: None,
             named_types: NamedTypes::Decoded,
         }
     }
@@ -69,8 +72,8 @@ impl KnownSchemas {
             };
             if let Some(Known { found: Err(error), .. }) = self.current(&name) {
                 let reason = format!("cannot get {name}: {error}");
-                if matches!(error, SchemaError::Call(call) if call.retryable()) {
-                    self.outage = Some(error.clone());
+                if matches!(error, SchemaError::Call(call) if call.retryable() || is_denial(call.code)) {
+                    self.obstacle = Some(error.clone());
                 }
                 return Err(reason);
             }
@@ -81,13 +84,14 @@ impl KnownSchemas {
         }
     }
 
-    pub(crate) fn forget_outage(&mut self) {
-        self.outage = None;
+    pub(crate) fn forget_obstacle(&mut self) {
+        self.obstacle = None;
     }
 
-    /// Why the registry has failed to answer since [`Self::forget_outage`], if it may answer later.
-    pub(crate) fn outage(&self) -> Option<&SchemaError> {
-        self.outage.as_ref()
+    /// The outage or the missing right that has withheld a schema since [`Self::forget_obstacle`]. Unlike a bad value,
+    /// it can be mended.
+    pub(crate) fn obstacle(&self) -> Option<&SchemaError> {
+        self.obstacle.as_ref()
     }
 
     fn current(&self, name: &SchemaName) -> Option<&Known> {
@@ -95,7 +99,12 @@ impl KnownSchemas {
     }
 
     async fn load(&self, name: &SchemaName) -> Result<Option<Arc<ResolvedSchema>>, SchemaError> {
-        let Some(RegisteredSchema { id, definition, mut versions, .. }) = find_schema(&self.client, name).await? else {
+        let Some(RegisteredSchema { id, definition, mut versions, .. }) =
+            unless_missing(self.client.schema_or_denial(name).await)?
+        else {
+            if matches!(name, SchemaName::Id(_)) {
+                self.check_registry_has_caught_up().await?;
+            }
             return Ok(None);
         };
         versions.sort();
@@ -105,6 +114,22 @@ impl KnownSchemas {
             deleted_in: Vec::new(),
             schema: self.compile(definition).await?,
         })))
+    }
+
+    /// A mirror of a registry that is behind its source may get a missing id later, so that is no bad value. A user who
+    /// may not see the links cannot tell.
+    async fn check_registry_has_caught_up(&self) -> Result<(), SchemaError> {
+        let rows = self.client.links().status().await.unwrap_or_default();
+        let is_behind = |row: &&LinkedStream| row.state != "copying" || row.lag_messages > 0;
+        let mut mirrors = rows.iter().filter(|row| row.stream == SCHEMAS.name && row.kind == "mirror");
+        let Some(LinkedStream { link, state, .. }) = mirrors.find(is_behind) else { return Ok(()) };
+        Err(SchemaError::Call(CallError {
+            address: link.clone(),
+            code: Code::Unavailable,
+            message: format!("the mirror of its registry may lack schemas, and is `{state}`: see `links status`"),
+            never_sent: false,
+            not_in_group: false,
+        }))
     }
 
     /// The inner error says why the schema cannot be used.
@@ -130,8 +155,16 @@ impl SchemaLookup for KnownSchemas {
 
 /// `None` if the registry does not have it.
 pub(crate) async fn find_schema(client: &Client, name: &SchemaName) -> Result<Option<RegisteredSchema>, SchemaError> {
-    match client.schema(name).await {
+    unless_missing(client.schema(name).await)
+}
+
+fn unless_missing(answer: Result<RegisteredSchema, SchemaError>) -> Result<Option<RegisteredSchema>, SchemaError> {
+    match answer {
         Err(SchemaError::Call(error)) if error.code == Code::NotFound => Ok(None),
         schema => schema.map(Some),
     }
+}
+
+fn is_denial(code: Code) -> bool {
+    matches!(code, Code::PermissionDenied | Code::Unauthenticated)
 }

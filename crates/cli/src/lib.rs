@@ -13,6 +13,7 @@ mod credentials;
 mod decoding;
 mod failure;
 mod isolation;
+mod jobs_at_stake;
 mod known_schemas;
 mod message_columns;
 mod message_view;

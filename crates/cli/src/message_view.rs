@@ -29,10 +29,15 @@ pub(crate) struct MessageView<'a> {
     pub(crate) key_json: Option<Box<RawValue>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) key_schema_id: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) key_message_type: Option<String>,
     #[serde(flatten)]
     pub(crate) value: ValueView<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) schema_id: Option<i32>,
+    /// The full name of the value's Protobuf message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) message_type: Option<String>,
     /// Why the value is not shown as JSON, although that was asked for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) decode_error: Option<String>,
@@ -92,7 +97,9 @@ impl<'a> MessageView<'a> {
             },
             key_json: None,
             key_schema_id: None,
+            key_message_type: None,
             schema_id: None,
+            message_type: None,
             decode_error: None,
             headers: BTreeMap::new(),
             headers_base64: BTreeMap::new(),
@@ -142,8 +149,10 @@ impl<'a> MessageView<'a> {
     /// Shows JSON instead of the value's bytes, or says why there is none.
     pub(crate) fn decode(&mut self, message: DecodedMessage) {
         self.key_schema_id = message.key.as_ref().map(|key| key.schema_id);
+        self.key_message_type = message.key.as_ref().and_then(|key| key.message_type.clone());
         self.key_json = message.key.and_then(|key| RawValue::from_string(key.json).ok());
         let Some(decoded) = message.value else { return };
+        self.message_type = decoded.as_ref().ok().and_then(|it| it.message_type.clone());
         let schema_id = decoded.as_ref().ok().map(|it| it.schema_id);
         match decoded.and_then(|it| RawValue::from_string(it.json).map_err(|error| error.to_string())) {
             Ok(json) => (self.schema_id, self.value) = (schema_id, ValueView::Json(json)),
@@ -170,7 +179,10 @@ impl<'a> MessageView<'a> {
         let value = match &self.value {
             ValueView::Value(text) => printable(text),
             ValueView::ValueBase64(text) => format!("base64:{text}"),
-            ValueView::Json(json) => printable(json.get()),
+            ValueView::Json(json) => match &self.message_type {
+                Some(name) => printable(&format!("{name} {}", json.get())),
+                None => printable(json.get()),
+            },
         };
         let plain = self.headers.iter().map(|(name, value)| format!("  {}={}", printable(name), printable(value)));
         let encoded = self.headers_base64.iter().map(|(name, value)| format!("  {}=base64:{value}", printable(name)));

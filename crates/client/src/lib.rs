@@ -143,7 +143,7 @@ pub use produce::{PendingAck, Record, Stored, StreamProducer, StreamProducerBuil
 pub use publish::{Ack, AckFuture, Outgoing, Partitioner, Producer, ProducerWindow, RoundRobin, partition_of_key};
 pub use queues::{
     DeadLetter, DeadLetterFilter, DeadLetters, Job, Queue, QueueBuilder, QueueChanges, QueueDefinition, QueueInfo,
-    QueuePartitionInfo, QueueSeek, Replayed, Settled,
+    QueuePartitionInfo, QueueSeek, Replayed, Settled, UnfinishedJobs,
 };
 pub use replicas::{MovePlan, PlannedMove, ReplicaChange, ReplicaMove};
 pub use schemas::{CheckChanges, NewSchema, RegisteredVersion, SubjectChanges, SubjectInfo, SubjectSettings};

@@ -53,6 +53,8 @@ pub struct LinkOptions {
     pub is_unencrypted: bool,
     /// Whether a stream with a schema check is copied although the clusters have two registries.
     pub ignores_schemas: bool,
+    /// Whether the schema ids in the messages mean the same here, although the clusters have two registries.
+    pub has_same_schema_ids: bool,
     /// For a merge: `all`, `latest` or `report`. Empty = `latest` with compaction, else `all`.
     pub conflicts: String,
     /// Of the streams that the link creates; 0 = up to three.
@@ -288,6 +290,7 @@ fn change_to_wire(change: LinkChange) -> Change {
         stops_at_gap: options.stops_at_gap,
         is_unencrypted: options.is_unencrypted,
         ignores_schemas: options.ignores_schemas,
+        has_same_schema_ids: options.has_same_schema_ids,
         conflicts: options.conflicts,
         replicas: options.replicas,
         since: 0,

@@ -1,6 +1,7 @@
 //! A worker of a queue. It keeps one call to each server, and each server delivers the messages of the partitions that
 //! it leads. So a change of leader needs nothing from the client.
 
+mod counting;
 mod desk;
 mod job;
 mod link;
@@ -19,6 +20,7 @@ use tokio::task::JoinHandle;
 use crate::client::Client;
 use crate::error::{CallError, QueueError};
 use crate::subscribe::Envelope;
+pub use counting::UnfinishedJobs;
 use desk::{Delivery, Handout, Options, Shared};
 pub use job::{Job, Settled};
 pub use operating::{

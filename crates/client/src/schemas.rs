@@ -63,6 +63,11 @@ pub struct SubjectInfo {
     pub deleted_versions: Vec<u32>,
 }
 
+fn schema_request(name: &SchemaName) -> v1::GetSchemaRequest {
+    let context = if let SchemaName::IdInContext { context, .. } = name { context.to_string() } else { String::new() };
+    v1::GetSchemaRequest { name: convert::name(name), context, reports_denial: false }
+}
+
 impl Client {
     /// Adds a version to a subject. If the subject has this schema, it returns that version.
     ///
@@ -88,10 +93,20 @@ impl Client {
     /// # Errors
     /// When the registry does not have it, or does not answer.
     pub async fn schema(&self, name: &SchemaName) -> Result<RegisteredSchema, SchemaError> {
+        self.get_schema(schema_request(name)).await
+    }
+
+    /// The same, but an id whose subjects this client may not read has the code `PermissionDenied`. Servers before
+    /// release 0.1.4 say `NotFound`, as [`Self::schema`] does.
+    ///
+    /// # Errors
+    /// See [`Self::schema`].
+    pub async fn schema_or_denial(&self, name: &SchemaName) -> Result<RegisteredSchema, SchemaError> {
+        self.get_schema(v1::GetSchemaRequest { reports_denial: true, ..schema_request(name) }).await
+    }
+
+    async fn get_schema(&self, request: v1::GetSchemaRequest) -> Result<RegisteredSchema, SchemaError> {
         let call = |mut it: SchemasClient, request| async move { it.get_schema(request).await };
-        let context =
-            if let SchemaName::IdInContext { context, .. } = name { context.to_string() } else { String::new() };
-        let request = v1::GetSchemaRequest { name: convert::name(name), context };
         let (schema, _) = self.router().call_any(request, call).await?;
         convert::registered(schema).ok_or(SchemaError::Malformed)
     }

@@ -8,10 +8,11 @@ use liftbridge_auth::{Action, Authorized, Limit};
 use liftbridge_boxed::boxed;
 use liftbridge_broker::{
     Broker, DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, Discard, IfGone, PutQueue, Queue,
-    QueuePlan, ReadDeadLetters, RemoveQueue, Replay, SeekQueue, SeekTo, TAKE_WAIT_MAX, TakenMessage, UseQueue,
-    named_streams, record_bytes,
+    QueuePlan, ReadDeadLetters, RemoveQueue, Replay, SeekQueue, SeekTo, TAKE_WAIT_MAX, TakenMessage, UnfinishedJobs,
+    UseQueue, named_streams, record_bytes,
 };
 use liftbridge_queues::{QueueError, retry_stream};
+use liftbridge_types::LogPosition;
 use thiserror::Error;
 use tokio::time::Instant;
 
@@ -301,16 +302,52 @@ impl Caller {
         Ok(self.change(request, |request| broker.queues().remove(request)).await??)
     }
 
-    /// Moves a queue.
+    /// Moves a queue, and returns how many unfinished jobs it has skipped.
     ///
     /// # Errors
     /// See [`QueueRefusal`].
     #[boxed]
-    pub async fn seek_queue(&self, broker: &Broker, request: SeekQueue) -> Result<(), QueueRefusal> {
+    pub async fn seek_queue(&self, broker: &Broker, request: SeekQueue) -> Result<u64, QueueRefusal> {
         let queue = Arc::clone(&request.queue);
-        self.change(request, |request| broker.queues().seek(request)).await??;
+        let skipped_count = self.change(request, |request| broker.queues().seek(request)).await??;
         broker.queues().supersede_letters_of_backlog(&queue).await;
-        Ok(())
+        Ok(skipped_count)
+    }
+
+    /// Counts the unfinished jobs before the position of a seek, for a client that may join the queue.
+    ///
+    /// # Errors
+    /// See [`QueueRefusal`].
+    #[boxed]
+    pub async fn count_jobs(&self, broker: &Broker, seek: &SeekQueue) -> Result<Vec<UnfinishedJobs>, QueueRefusal> {
+        Ok(broker.queues().count_jobs(&self.ask(to_join(seek.queue.name.as_str()))?, seek).await?)
+    }
+
+    /// The same for all queues of a stream. The owner of a stream must hear of each job in it, so this needs no right
+    /// on the queues.
+    ///
+    /// # Errors
+    /// See [`QueueRefusal`].
+    #[boxed]
+    pub async fn count_jobs_in(
+        &self,
+        broker: &Broker,
+        stream: &str,
+        partition: Option<i32>,
+        before: LogPosition,
+    ) -> Result<Vec<UnfinishedJobs>, QueueRefusal> {
+        let asked = self.ask(Need::on(Action::FetchMetadata, stream))?;
+        let mut counts = Vec::new();
+        for seek in broker.queues().seeks_past(stream, partition, before) {
+            counts.extend(broker.queues().count_jobs(&asked, &seek).await?);
+        }
+        Ok(counts)
+    }
+
+    /// Whether the client may learn that a queue exists.
+    pub fn may_name_queue(&self, queue: &Queue) -> bool {
+        self.may(Need::on(Action::DescribeConsumerGroups, queue.name.as_str()))
+            || self.may(to_join(queue.name.as_str()))
     }
 
     /// The queues that the client may describe, by name.

@@ -161,6 +161,34 @@ impl Caller {
         if is_shown { Ok(found) } else { Err(RegistryError::missing(name)) }
     }
 
+    /// The same for a client that has to tell a missing right from a missing schema, as an export must. It learns only
+    /// that the id is in use.
+    ///
+    /// # Errors
+    /// Also when it is missing or hidden.
+    #[boxed]
+    pub async fn schema_or_denial(
+        &self,
+        broker: &Broker,
+        name: &SchemaName,
+    ) -> Result<RegisteredSchema, RegistryError> {
+        let missing = match self.schema(broker, name).await {
+            Err(error) if error.code == Code::NoSchema => error,
+            found => return found,
+        };
+        let asked = self.ask_about(None)?;
+        let found = if broker.schemas().is_outside() {
+            broker.schemas().outside_schema(&asked, name).await
+        } else {
+            View::new(broker.schemas().local_registry(&asked)?, |_| true).registered(name)
+        };
+        match found {
+            Ok(_) => Err(Code::Denied.because(format_args!("{name} needs the right `FetchMetadata` on its subject"))),
+            Err(error) if error.code == Code::NoSchema => Err(missing),
+            Err(error) => Err(error),
+        }
+    }
+
     /// The next subjects of either registry that the client may read.
     ///
     /// # Errors

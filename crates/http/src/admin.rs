@@ -12,6 +12,7 @@ mod queues;
 mod settings;
 mod stream_changes;
 mod stream_description;
+mod stream_jobs;
 mod stream_list;
 mod survey;
 
@@ -85,6 +86,10 @@ pub(crate) async fn answer(
         ("GET", ["streams"]) => json_answer(StatusCode::OK, stream_list::list(caller, query(STREAMS)?).await?),
         ("GET", ["streams", _]) => {
             json_answer(StatusCode::OK, stream_description::describe(caller, &name, query(STREAM)?).await?)
+        }
+        ("GET", ["streams", _, "jobs"]) => {
+            check_no_query()?;
+            json_answer(StatusCode::OK, stream_jobs::count(caller, &name).await?)
         }
         ("GET", ["groups"]) => json_answer(StatusCode::OK, groups::list(caller, query(GROUPS)?).await?),
         ("GET", ["groups", _]) => json_answer(StatusCode::OK, groups::describe(caller, &name, query(GROUP)?).await?),

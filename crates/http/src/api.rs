@@ -73,6 +73,7 @@ const ROUTES: &[Route] = &[
     ("/v1/streams", Handler::Admin(&["GET", "POST"]), admin::STREAMS),
     ("/v1/streams/{stream}", Handler::Admin(&["GET", "PATCH", "DELETE"]), admin::STREAM),
     ("/v1/streams/{stream}/empty", Handler::Admin(&["POST"]), &[]),
+    ("/v1/streams/{stream}/jobs", Handler::Admin(&["GET"]), &[]),
     ("/v1/groups", Handler::Admin(&["GET"]), admin::GROUPS),
     ("/v1/groups/{group}", Handler::Admin(&["GET", "DELETE"]), admin::GROUP),
     ("/v1/groups/{group}/move", Handler::Admin(&["POST"]), admin::MOVE),

@@ -69,6 +69,7 @@ const FILES: &[(&str, &str)] = files![
     "backups.js",
     "balancing.js",
     "messages.js",
+    "jobs_at_stake.js",
     "links.js",
     "message.js",
     "groups.js",

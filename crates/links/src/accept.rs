@@ -1,9 +1,11 @@
 //! `links accept`: an operator lets go on what has stopped for a decision.
 
+use liftbridge_proto::v1::StoredFeed;
+
 use crate::Links;
 use crate::commands::{CommandResult, Selection};
 use crate::facts::{LinkedNames, Outcome};
-use crate::rules::origins;
+use crate::rules::{objections, origins};
 use crate::stored::Stream;
 
 impl Links {
@@ -37,9 +39,13 @@ impl Links {
                 facts.push(Outcome::Accepted { stream: stream.name(), partition: partition.get(), state }.to_fact());
             }
             self.update_partition_state(stream, partition, |state| {
-                for progress in state.stored.feeds.iter_mut().filter(|it| !it.objection.is_empty()) {
-                    progress.accepted = std::mem::take(&mut progress.objection);
-                }
+                // One that has come since the facts were made waits for the next command, which tells of it.
+                let was_told = |now: &&mut StoredFeed| {
+                    let is_same = |it: &StoredFeed| (it.identity, it.partition) == (now.identity, now.partition);
+                    stored.feeds.iter().any(|told| is_same(told) && told.objection == now.objection)
+                };
+                let waiting = state.stored.feeds.iter_mut().filter(|it| !it.objection.is_empty());
+                waiting.filter(was_told).for_each(objections::accept);
             })
             .await?;
         }
@@ -51,6 +57,7 @@ impl Links {
         let mut facts = Vec::new();
         for merged in &stream.stored.merged {
             let Some(link) = self.link_to(&merged.cluster_id) else { continue };
+            // Without an answer the merge stays, because only the source can show that its stream is another one.
             let Ok(described) = self.describe_source(&link, &merged.stream).await else { continue };
             if described
                 .streams

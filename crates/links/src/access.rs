@@ -10,7 +10,7 @@ use futures_util::future::try_join;
 use liftbridge_access_wire::Wire;
 use liftbridge_auth::{AccessLists, AccessMode, Action, Resource, Rule, Source, Target, shell_word};
 use liftbridge_boxed::boxed;
-use liftbridge_broker::{LinkError, LinkRefusal};
+use liftbridge_broker::{LinkError, LinkRefusal, RegistrySubjects};
 use liftbridge_client::{Asked, CallError};
 use liftbridge_gate::stream_of;
 use liftbridge_proto::v1::{DescribeSourceRequest, LinkRulesResponse, PositionsResponse, Role, SourceDescription};
@@ -153,12 +153,21 @@ impl Links {
             related.extend(self.local().chosen_subjects(&source.name).iter().map(|it| stream_of(it).to_owned()));
         }
         if streams.contains(SCHEMAS.name) {
-            // Any stream may use a subject that is named after none, by the name of a record or by a reference.
-            let subjects = self.local().subjects().await?;
-            related.extend(subjects.into_iter().filter(|subject| stream_of(subject) == subject));
+            // Any stream may use a subject that other schemas refer to, or that is named after a record.
+            let RegistrySubjects { all, referenced } = self.local().subjects().await?;
+            let is_of_no_stream = |it: &&String| stream_of(it) == *it || StreamName::new(stream_of(it)).is_err();
+            let shared = all.iter().filter(is_of_no_stream).chain(&referenced);
+            related.extend(shared.map(|subject| stream_of(subject).to_owned()));
         }
         // The source chooses these names, so they must give no right on a stream that belongs to this cluster.
-        related.retain(|name| self.stream(name).is_none() && !is_reserved(name) && StreamName::new(name).is_ok());
+        // A rule for a name with a `*` would read like one for a prefix.
+        related.retain(|name| {
+            self.stream(name).is_none() && !is_reserved(name) && !name.is_empty() && !name.contains('*')
+        });
+        // One rule that older servers cannot read would keep all others from being added.
+        if !self.local().has_link_versions_level() {
+            related.retain(|name| StreamName::new(name).is_ok());
+        }
         streams.extend(related);
         Ok(LinkedResources { streams, groups })
     }

@@ -12,7 +12,7 @@ use liftbridge_types::{WrittenAddress, matches_name};
 
 use crate::Links;
 use crate::concurrently::concurrently;
-use crate::facts::{Outcome, fact};
+use crate::facts::{FactKind, Outcome, fact};
 use crate::group_names::queue_label;
 use crate::rules::origins;
 use crate::source::PATTERNS_MAX;
@@ -196,44 +196,40 @@ impl Links {
     }
 
     /// Removes a pattern, or the whole link if `pattern` is empty. Merges end. Mirrors stay read-only until a takeover.
-    /// The `supervisor` ends the merges that the link's controller adds meanwhile.
-    async fn remove(&self, mut link: Link, pattern: &str) -> CommandResult {
-        let before = link.clone();
-        let cluster_id = &before.stored.cluster_id;
+    ///
+    /// The patterns go first, so that the metadata refuses each merge that the link's controller would still add. The
+    /// link goes last, so that a command which has failed in between can be repeated.
+    async fn remove(&self, link: Link, pattern: &str) -> CommandResult {
         let is_whole_link = pattern.is_empty();
-        let mut streams = self.linked_streams();
-        streams.retain(|stream| stream.sources_in(cluster_id).next().is_some());
+        let is_removed = |source: &StoredSource| {
+            source.cluster_id == link.stored.cluster_id
+                && (is_whole_link || source.options.as_ref().is_some_and(|it| it.pattern == pattern))
+        };
+        let streams = self.streams_copied_by(&link);
         // Without its link, a switch could neither finish nor open its source again.
         if let Some(stream) = streams.iter().find(|it| it.stored.handover.is_some()) {
             return Err(LinkRefusal::ChangingWriter
                 .because(format_args!("`{}` is changing its writer: wait for that", stream.name())));
         }
 
-        link.stored.mirrors.retain(|it| it.pattern != pattern);
-        link.stored.merges.retain(|it| it.pattern != pattern);
-        if is_whole_link {
-            link.stored = StoredLink::default();
-        } else if link == before {
+        let mut without_patterns = link.clone();
+        without_patterns.stored.mirrors.retain(|it| !is_whole_link && it.pattern != pattern);
+        without_patterns.stored.merges.retain(|it| !is_whole_link && it.pattern != pattern);
+        if without_patterns != link {
+            self.put_link(without_patterns).await?;
+        } else if !is_whole_link && !streams.iter().any(|it| it.stored.merged.iter().any(is_removed)) {
             return Err(LinkRefusal::NoPattern.because(format_args!("the link has no pattern `{pattern:.255}`")));
         }
-        self.put_link(link).await?;
-        if is_whole_link {
-            for stream in self.linked_streams().iter().filter(|it| it.stored.rival.is_some()) {
-                self.update_stream(stream.name(), |stored| self.forget_unlinked_competing_source(stored)).await?;
-            }
-        }
 
-        let is_removed = |source: &StoredSource| {
-            source.cluster_id == *cluster_id
-                && (is_whole_link || source.options.as_ref().is_some_and(|it| it.pattern == pattern))
-        };
+        // It is read before the streams, so that a pattern which is added meanwhile makes the removal stale.
+        let present = self.link(&link.name)?;
         let mut facts = Vec::new();
-        for linked in &streams {
+        for linked in self.streams_copied_by(&link) {
             let stream = linked.name();
             if linked.stored.merged.iter().any(is_removed) {
                 self.update_stream(stream, |stored| origins::end_merges(stored, is_removed)).await?;
                 facts.push(Outcome::MergeEnded { stream }.to_fact());
-                facts.extend(self.jobs_left_to(&before.name, stream));
+                facts.extend(self.jobs_left_to(&link.name, stream));
             } else if linked.stored.mirrored.as_ref().is_some_and(is_removed) {
                 let outcome = if is_whole_link {
                     Outcome::MirrorWithoutLink { stream }
@@ -243,7 +239,13 @@ impl Links {
                 facts.push(outcome.to_fact());
             }
         }
-        facts.push(Outcome::Removed { link: &before.name }.to_fact());
+        if is_whole_link {
+            self.put_link(Link { stored: StoredLink::default(), ..present }).await?;
+            for stream in self.linked_streams().iter().filter(|it| it.stored.rival.is_some()) {
+                self.update_stream(stream.name(), |stored| self.forget_unlinked_competing_source(stored)).await?;
+            }
+        }
+        facts.push(Outcome::Removed { link: &link.name }.to_fact());
         Ok(facts)
     }
 
@@ -258,7 +260,7 @@ impl Links {
                     queue.name
                 );
                 let group = queue_label(queue.name.as_str());
-                facts.push(LinkFact { stream: stream.to_owned(), group, ..fact("jobs-left", text) });
+                facts.push(LinkFact { stream: stream.to_owned(), group, ..fact(FactKind::JobsLeft, text) });
             }
         }
         facts

@@ -5,6 +5,7 @@ mod adopting;
 pub(crate) mod choosing;
 mod following;
 mod handovers;
+mod other_registries;
 mod positions;
 mod switches;
 mod takeovers;
@@ -19,7 +20,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::adopting::{MatchedStream, NewMirror};
 pub(crate) use self::following::matching_pattern;
-pub(crate) use self::positions::SyncMode;
+pub(crate) use self::positions::{QueueComparison, SyncMode};
 pub(crate) use self::takeovers::TakeoverWork;
 use crate::Links;
 use crate::local_status::StatusEntry;

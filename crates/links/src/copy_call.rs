@@ -127,6 +127,7 @@ impl CopyCall {
 
     /// Adds a partition to the call, under a slot number that the call has not used before.
     pub(crate) fn want(&self, want: CopyWant) -> Slot {
+        // Pieces of a stopped slot may still arrive. Under the same number, they would reach the wrong copy.
         let number = self.last_slot.fetch_add(1, Ordering::Relaxed) + 1;
         let (sender, pieces) = unbounded_channel();
         let _ = self.commands.send(SlotCommand::Want(CopyWant { slot: number, ..want }, sender));

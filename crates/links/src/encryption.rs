@@ -61,6 +61,7 @@ impl Links {
         if !self.local().has_master_key() {
             return Err(no_master_key());
         }
+        // The streams of conflicts and of saved strays hold the source's messages too.
         for suffix in SIDE_SUFFIXES {
             self.encrypt(&format!("{name}{suffix}")).await?;
         }
@@ -69,6 +70,7 @@ impl Links {
         }
 
         self.encrypt(name).await?;
+        // The fetchers go on only after this. A replica that has not heard of the setting would store plain text.
         self.wait_for_replicas(&own).await;
         self.update_stream(name, |stored| {
             if let Some(source) = source_mut(stored, identity) {

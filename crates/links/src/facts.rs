@@ -2,6 +2,7 @@
 //! programs, so the two cannot differ. Scripts read the kinds and the fields, so those never change.
 
 mod groups;
+mod kinds;
 
 use std::fmt;
 use std::ops::Range;
@@ -11,6 +12,7 @@ use liftbridge_types::Timestamp;
 use liftbridge_types::internal_streams::SCHEMAS;
 
 pub(crate) use self::groups::GroupProblem;
+pub(crate) use self::kinds::FactKind;
 use crate::group_names::queue_label;
 use crate::state::format_time;
 
@@ -103,8 +105,8 @@ pub(crate) enum Cause<'a> {
     Other { detail: &'a str },
 }
 
-pub(crate) fn fact(kind: &str, text: impl fmt::Display) -> LinkFact {
-    LinkFact { kind: kind.to_owned(), text: text.to_string(), ..LinkFact::default() }
+pub(crate) fn fact(kind: FactKind, text: impl fmt::Display) -> LinkFact {
+    LinkFact { kind: kind.name().to_owned(), text: text.to_string(), ..LinkFact::default() }
 }
 
 /// `offsets` must not be empty.
@@ -132,50 +134,52 @@ impl Outcome<'_> {
         };
         match *self {
             Self::LinkAdded { link, cluster_id } => {
-                LinkFact { cluster_id: cluster_id.to_owned(), ..of_link("link-added", link) }
+                LinkFact { cluster_id: cluster_id.to_owned(), ..of_link(FactKind::LinkAdded, link) }
             }
-            Self::Removed { link } => of_link("removed", link),
-            Self::MergeEnded { stream } => of_stream("merge-ended", stream),
-            Self::MirrorWithoutLink { stream } => of_stream("mirror-without-link", stream),
-            Self::MirrorWithoutPattern { stream } => of_stream("mirror-without-pattern", stream),
-            Self::Linked(names) => of_names("linked", names),
-            Self::NothingMatched { link } => of_link("nothing-matched", link),
-            Self::WouldSwitch { stream } => of_stream("would-switch", stream),
-            Self::Writable { stream } => of_stream("writable", stream),
+            Self::Removed { link } => of_link(FactKind::Removed, link),
+            Self::MergeEnded { stream } => of_stream(FactKind::MergeEnded, stream),
+            Self::MirrorWithoutLink { stream } => of_stream(FactKind::MirrorWithoutLink, stream),
+            Self::MirrorWithoutPattern { stream } => of_stream(FactKind::MirrorWithoutPattern, stream),
+            Self::Linked(names) => of_names(FactKind::Linked, names),
+            Self::NothingMatched { link } => of_link(FactKind::NothingMatched, link),
+            Self::WouldSwitch { stream } => of_stream(FactKind::WouldSwitch, stream),
+            Self::Writable { stream } => of_stream(FactKind::Writable, stream),
             Self::TakenAlong { stream, group } => {
-                LinkFact { group: group.to_owned(), ..of_stream("taken-along", stream) }
+                LinkFact { group: group.to_owned(), ..of_stream(FactKind::TakenAlong, stream) }
             }
-            Self::RegistryTakenAlong => of_stream("taken-along", SCHEMAS.name),
-            Self::GroupMoves { group } => LinkFact { group: group.to_owned(), ..fact("group-moves", self) },
-            Self::QueueMoves { queue } => LinkFact { group: queue_label(queue), ..fact("group-moves", self) },
+            Self::RegistryTakenAlong => of_stream(FactKind::TakenAlong, SCHEMAS.name),
+            Self::GroupMoves { group } => LinkFact { group: group.to_owned(), ..fact(FactKind::GroupMoves, self) },
+            Self::QueueMoves { queue } => LinkFact { group: queue_label(queue), ..fact(FactKind::GroupMoves, self) },
             Self::QueueResumed { stream, queue } => {
-                LinkFact { group: queue_label(queue), ..of_stream("queue-resumed", stream) }
+                LinkFact { group: queue_label(queue), ..of_stream(FactKind::QueueResumed, stream) }
             }
-            Self::TakeoverBegun { stream } => of_stream("takeover-begun", stream),
-            Self::SwitchBegun { stream } => of_stream("switch-begun", stream),
-            Self::Rejoined(names) => of_names("rejoined", names),
-            Self::Accepted { stream, partition, state } => {
-                LinkFact { partition: Some(partition), state: state.to_owned(), ..of_stream("accepted", stream) }
-            }
-            Self::NewSourceAccepted(names) => of_names("new-source-accepted", names),
+            Self::TakeoverBegun { stream } => of_stream(FactKind::TakeoverBegun, stream),
+            Self::SwitchBegun { stream } => of_stream(FactKind::SwitchBegun, stream),
+            Self::Rejoined(names) => of_names(FactKind::Rejoined, names),
+            Self::Accepted { stream, partition, state } => LinkFact {
+                partition: Some(partition),
+                state: state.to_owned(),
+                ..of_stream(FactKind::Accepted, stream)
+            },
+            Self::NewSourceAccepted(names) => of_names(FactKind::NewSourceAccepted, names),
             Self::CompetingSourceDismissed { stream, link } => {
-                LinkFact { link: link.to_owned(), ..of_stream("competing-source-dismissed", stream) }
+                LinkFact { link: link.to_owned(), ..of_stream(FactKind::CompetingSourceDismissed, stream) }
             }
             Self::WouldReset { stream, link, strays } => {
-                LinkFact { link: link.to_owned(), count: Some(strays), ..of_stream("would-reset", stream) }
+                LinkFact { link: link.to_owned(), count: Some(strays), ..of_stream(FactKind::WouldReset, stream) }
             }
-            Self::Reset { stream } => of_stream("reset", stream),
+            Self::Reset { stream } => of_stream(FactKind::Reset, stream),
             Self::Strays { stream, partition, ref offsets, fate } => {
                 let kind = match fate {
-                    StrayFate::Kept => "strays",
-                    StrayFate::Published => "strays-published",
-                    StrayFate::Discarded => "strays-discarded",
-                    StrayFate::Damaged => "strays-damaged",
-                    StrayFate::RemovedByRetention => "strays-removed",
+                    StrayFate::Kept => FactKind::Strays,
+                    StrayFate::Published => FactKind::StraysPublished,
+                    StrayFate::Discarded => FactKind::StraysDiscarded,
+                    StrayFate::Damaged => FactKind::StraysDamaged,
+                    StrayFate::RemovedByRetention => FactKind::StraysRemoved,
                 };
                 with_offsets(offsets, LinkFact { partition: Some(partition), ..of_stream(kind, stream) })
             }
-            Self::NoStrays => fact("no-strays", self),
+            Self::NoStrays => fact(FactKind::NoStrays, self),
         }
     }
 }
@@ -244,11 +248,11 @@ impl Note<'_> {
         let fact = match self {
             // `links switch` knows by the first words of this text that it has failed.
             Self::SwitchGivenUp { reason } => {
-                fact("switch-given-up", format_args!("the last switch was given up: {reason}"))
+                fact(FactKind::SwitchGivenUp, format_args!("the last switch was given up: {reason}"))
             }
             Self::TakeoverUnconfirmed { cluster_id } => LinkFact {
                 cluster_id: cluster_id.to_owned(),
-                ..fact("takeover-unconfirmed", "the former source does not know of the takeover yet")
+                ..fact(FactKind::TakeoverUnconfirmed, "the former source does not know of the takeover yet")
             },
             Self::TakenOver { partition, text, figures } => LinkFact {
                 partition: Some(partition),
@@ -256,23 +260,28 @@ impl Note<'_> {
                 time: figures.and_then(|it| it.last_time),
                 count: figures.filter(|it| it.missing > 0 || !it.is_partial).map(|it| it.missing),
                 next_offset: figures.map(|it| it.next_offset),
-                ..fact("taken-over", format_args!("{}/{partition}  {text}", row.stream))
+                ..fact(FactKind::TakenOver, format_args!("{}/{partition}  {text}", row.stream))
             },
             Self::HasStrays { partition, count } => LinkFact {
                 partition: Some(partition),
                 count: Some(count),
-                ..fact("has-strays", format_args!("partition {partition} has {count} strays: see `links strays`"))
+                ..fact(
+                    FactKind::HasStrays,
+                    format_args!("partition {partition} has {count} strays: see `links strays`"),
+                )
             },
             Self::GroupHasCommitted { group } => {
                 let text = format!("`{group}` has committed here, so its position is not copied");
-                LinkFact { group: group.to_owned(), ..fact("group-has-committed", text) }
+                LinkFact { group: group.to_owned(), ..fact(FactKind::GroupHasCommitted, text) }
             }
             Self::Group { group, problem } => problem.to_fact(group),
             Self::QueueMoved { queue } => {
                 let text = format!("the queue `{queue}` has moved to the other cluster, and delivers nothing here");
-                LinkFact { group: queue_label(queue), ..fact("queue-moved", text) }
+                LinkFact { group: queue_label(queue), ..fact(FactKind::QueueMoved, text) }
             }
-            Self::SwitchWaits { cause } => fact("switch-waits", format_args!("the switch waits, because {cause}")),
+            Self::SwitchWaits { cause } => {
+                fact(FactKind::SwitchWaits, format_args!("the switch waits, because {cause}"))
+            }
         };
         row.notes.push(fact.text.clone());
         row.facts.push(fact);
@@ -284,25 +293,33 @@ impl Cause<'_> {
         match self {
             Self::Missed { partition, offsets } => {
                 let text = format!("the source has lost offsets {} of partition {partition}", offsets_text(&offsets));
-                with_offsets(&offsets, LinkFact { partition: Some(partition), ..fact("missed", text) })
+                with_offsets(&offsets, LinkFact { partition: Some(partition), ..fact(FactKind::Missed, text) })
             }
             Self::StoppedAtLoss { offsets } => {
                 let text = format!("the source has lost offsets {}", offsets_text(&offsets));
-                with_offsets(&offsets, fact("missed", text))
+                with_offsets(&offsets, fact(FactKind::Missed, text))
             }
             Self::TooLarge { offset, limit_bytes } => {
                 let text = format!(
                     "message {offset} is above this cluster's limit of {limit_bytes} bytes: raise \
                      `clustering.replication.max.bytes`"
                 );
-                LinkFact { first_offset: Some(offset), limit_bytes: Some(limit_bytes), ..fact("too-large", text) }
+                LinkFact {
+                    first_offset: Some(offset),
+                    limit_bytes: Some(limit_bytes),
+                    ..fact(FactKind::TooLarge, text)
+                }
             }
             Self::SchemaMismatch { partition, offset, reason } => {
                 let text = format!(
                     "offset {offset} of the source's partition {partition} fails the schema check here: {reason}. \
                      Change the check, or repeat `links merge` with all its options and `--ignore-schemas`"
                 );
-                LinkFact { partition: Some(partition), first_offset: Some(offset), ..fact("schema-mismatch", text) }
+                LinkFact {
+                    partition: Some(partition),
+                    first_offset: Some(offset),
+                    ..fact(FactKind::SchemaMismatch, text)
+                }
             }
             Self::ClockAhead { theirs, own } => {
                 let text = format!(
@@ -310,13 +327,13 @@ impl Cause<'_> {
                     format_time(theirs),
                     format_time(own)
                 );
-                LinkFact { time: Some(theirs.as_nanos()), ..fact("clock-ahead", text) }
+                LinkFact { time: Some(theirs.as_nanos()), ..fact(FactKind::ClockAhead, text) }
             }
-            Self::Other { detail } => fact("stopped", detail),
+            Self::Other { detail } => fact(FactKind::Stopped, detail),
         }
     }
 }
 
-pub(crate) fn about_registry(kind: &str, text: &str) -> LinkFact {
+pub(crate) fn about_registry(kind: FactKind, text: &str) -> LinkFact {
     LinkFact { stream: SCHEMAS.name.to_owned(), ..fact(kind, format_args!("{}  {text}", SCHEMAS.name)) }
 }

@@ -2,6 +2,7 @@
 //! fetchers carry them out. [`roles`] has all the steps.
 
 mod checks;
+mod own_positions;
 pub(crate) mod plan;
 
 use std::collections::BTreeMap;
@@ -109,6 +110,7 @@ impl Links {
         for streams in by_cluster.into_values() {
             let switch = StoredSwitch {
                 began_at: now.as_nanos(),
+                // The controller waits for so many streams. Otherwise an interrupted command could switch only some.
                 stream_count: streams.len() as u64,
                 is_forced: terms.is_forced,
             };

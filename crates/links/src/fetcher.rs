@@ -29,6 +29,7 @@ use crate::facts::Cause;
 use crate::local_status::FetcherStats;
 use crate::rules::backlogs;
 use crate::rules::conflicts::ConflictPolicy;
+use crate::rules::objections;
 use crate::state::{CopyStatus, PAUSED_IN_SOURCE, State, waiting};
 use crate::stored::{Link, Stream, span};
 use crate::{Links, UNPACKED_BYTES_MAX};
@@ -210,6 +211,7 @@ impl Fetcher {
             is_by_origin: source.is_by_origin,
             follows_deletes: source.options.as_ref().is_some_and(|it| it.follows_deletes),
             awaits_final_end: matches!(mode, FetcherMode::Switch { .. }),
+            // Only the first contact lets the source choose the start. Later, that would skip lost offsets in silence.
             from_start: next == Offset::ZERO && *source_partition < source.old_partitions && !self.progress().has_begun,
             ..CopyWant::default()
         }
@@ -304,7 +306,6 @@ impl Fetcher {
     /// Records that the source has lost these offsets. Fails if the copy has to wait for `links accept`.
     async fn record_missed(&self, offsets: &Range<Offset>) -> Result<(), CopyStatus> {
         let saved = self.progress();
-        let missed = State::Missed.name();
         let lost = span(self.assignment.partition, offsets);
         let gaps = self.stats.lock().source_gaps();
         let count = backlogs::messages_in(lost.start..lost.end, &gaps);
@@ -312,20 +313,18 @@ impl Fetcher {
             return Ok(());
         }
         let stops = self.assignment.source.options.as_ref().is_some_and(|it| it.stops_at_gap);
-        if stops && saved.accepted != missed {
-            self.update_progress(|progress| missed.clone_into(&mut progress.objection)).await?;
+        if stops && !objections::may_pass_loss(&saved) {
+            self.update_progress(objections::stop_at_loss).await?;
             return Err(State::Missed.because_of(Cause::StoppedAtLoss { offsets: lost.start..lost.end }));
         }
 
-        // A copy that goes on by itself still shows `missed` until an operator has accepted the loss.
         self.update_progress(|progress| {
             for old in progress.missed.drain(..progress.missed.len().saturating_sub(MISSED_RANGES_MAX - 1)) {
                 let count = backlogs::messages_in(old.start..old.end, &gaps);
                 progress.earlier_missed = progress.earlier_missed.saturating_add(count);
             }
             progress.missed.push(lost);
-            progress.objection = if stops { String::new() } else { missed.to_owned() };
-            progress.accepted = String::new();
+            objections::pass_loss(progress);
         })
         .await?;
         self.stats.lock().missed_offsets += count;
@@ -381,6 +380,7 @@ async fn stable_end(led: &LedPartition) -> Result<Offset, CopyStatus> {
         if !led.is_still_led() {
             return Err(waiting("the partition has another leader here"));
         }
+        // A new leader may lack what is not committed, so neither a copy nor a gap may build on that.
         if led.has_caught_up() && led.readable_end() >= end {
             return Ok(end);
         }

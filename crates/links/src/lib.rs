@@ -102,6 +102,7 @@ mod losses;
 mod merge_history;
 mod patterns;
 pub mod port;
+mod registry_kind;
 mod rejoin;
 mod remote;
 mod reset;

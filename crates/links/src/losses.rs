@@ -11,9 +11,9 @@ use liftbridge_types::{Offset, PartitionId, StreamId, StreamName, Timestamp};
 use tokio::time::sleep;
 
 use crate::Links;
-use crate::facts::fact;
+use crate::facts::{FactKind, fact};
 use crate::rules::backlogs::{self, LocalCopy};
-use crate::state::{State, format_time};
+use crate::state::{RowKind, State, format_time};
 use crate::stored::Stream;
 
 /// How long a source that is a mirror itself gets to copy what a consumer has read in the writable cluster.
@@ -107,7 +107,8 @@ impl Links {
         }
         let (own_ends, sources) = join(self.local().committed(partitions), join_all(questions)).await;
 
-        let rows = BTreeMap::from_iter(rows.iter().filter(|row| row.kind == "mirror").map(|row| (&*row.stream, row)));
+        let rows = rows.iter().filter(|row| RowKind::of(row) == Some(RowKind::Mirror));
+        let rows = BTreeMap::from_iter(rows.map(|row| (&*row.stream, row)));
         let no_row = LinkedStreamStatus {
             state: State::Waiting.name().to_owned(),
             is_lag_partial: true,
@@ -136,7 +137,7 @@ impl Links {
                 count: (!loss.is_unknown()).then(|| loss.count()),
                 lag_ms,
                 time: loss.as_of.map(Timestamp::as_nanos),
-                ..fact("would-take-over", text)
+                ..fact(FactKind::WouldTakeOver, text)
             });
         }
         facts

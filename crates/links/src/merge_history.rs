@@ -4,7 +4,7 @@
 use liftbridge_proto::v1::{CopyWant, LinkedStreamStatus, MergeHistory, SourceStream, StoredSource, StoredStream};
 
 use crate::Links;
-use crate::facts::fact;
+use crate::facts::{FactKind, fact};
 use crate::rules::origins::{self, Names};
 use crate::state::{CopyStatus, waiting};
 use crate::stored::{Link, Stream};
@@ -87,6 +87,6 @@ impl Links {
 /// Adds the note about the messages that a merge does not bring.
 pub(crate) fn with_shortfall(mut row: LinkedStreamStatus, source: &StoredSource) -> LinkedStreamStatus {
     row.notes.push(source.shortfall.clone());
-    row.facts.push(fact("merge-incomplete", &source.shortfall));
+    row.facts.push(fact(FactKind::MergeIncomplete, &source.shortfall));
     row
 }

@@ -13,7 +13,7 @@ use crate::commands::CommandResult;
 use crate::concurrently::concurrently;
 use crate::controller::choosing::{Chooser, Verdict};
 use crate::controller::{MatchedStream, matching_pattern};
-use crate::facts::{LinkedNames, Outcome, fact};
+use crate::facts::{FactKind, LinkedNames, Outcome, fact};
 use crate::rules::conflicts::ConflictPolicy;
 use crate::rules::names;
 use crate::stored::{CopyKind, Link};
@@ -42,7 +42,7 @@ impl NewPattern<'_> {
         let fitting = Vec::from_iter(all.iter().filter(|it| fits(it)));
         let mut facts = self.apply_to_all(&fitting).await?;
         if self.kind == CopyKind::Mirror {
-            let linked = fitting.iter().zip(&facts).filter(|(_, fact)| fact.kind == "linked");
+            let linked = fitting.iter().zip(&facts).filter(|(_, fact)| FactKind::of(fact) == Some(FactKind::Linked));
             let names = BTreeSet::from_iter(linked.flat_map(|(stream, _)| &stream.queue_targets));
             let comes_along = |it: &&SourceStream| names.contains(&it.name) && !fits(it) && self.taker(it).is_none();
             let targets = Vec::from_iter(all.iter().filter(comes_along));
@@ -77,21 +77,28 @@ impl NewPattern<'_> {
 
         let taker = self.taker(stream);
         if taker.is_none() && matches_name(&options.pattern, &stream.name) {
-            return Ok(not_linked("skipped", names, "each cluster has its own, so only its exact name takes it"));
+            return Ok(not_linked(
+                FactKind::Skipped,
+                names,
+                "each cluster has its own, so only its exact name takes it",
+            ));
         }
         if verdict == Verdict::Linked || stream.name == options.pattern {
-            self.links.link_stream(&name, matched, self.kind).await.map_err(|error| error.about_stream(&name))?;
+            self.links
+                .link_stream(self.link, &name, matched, self.kind)
+                .await
+                .map_err(|error| error.about_stream(&name))?;
             return Ok(Outcome::Linked(names).to_fact());
         }
         if let Some(other) = taker.filter(|it| it.pattern != options.pattern) {
-            return Ok(not_linked("skipped", names, &format!("the pattern `{}` goes first", other.pattern)));
+            return Ok(not_linked(FactKind::Skipped, names, &format!("the pattern `{}` goes first", other.pattern)));
         }
         Ok(match verdict {
-            Verdict::Skipped(reason) => not_linked("skipped", names, &reason),
-            Verdict::Blocked(reason) => not_linked("not-linked", names, &reason),
+            Verdict::Skipped(reason) => not_linked(FactKind::Skipped, names, &reason),
+            Verdict::Blocked(reason) => not_linked(FactKind::NotLinked, names, &reason),
             Verdict::New | Verdict::Linked => match self.links.check_copy(&name, matched, self.kind) {
                 Ok(()) => Outcome::Linked(names).to_fact(),
-                Err(error) => not_linked("not-linked", names, &error.to_string()),
+                Err(error) => not_linked(FactKind::NotLinked, names, &error.to_string()),
             },
         })
     }
@@ -103,7 +110,7 @@ impl NewPattern<'_> {
     }
 }
 
-fn not_linked(kind: &str, names: LinkedNames<'_>, reason: &str) -> LinkFact {
+fn not_linked(kind: FactKind, names: LinkedNames<'_>, reason: &str) -> LinkFact {
     about_source(kind, names, &format!("is left out: {reason}"))
 }
 
@@ -113,10 +120,10 @@ fn excluded(names: LinkedNames<'_>, verdict: &Verdict, kind: CopyKind) -> LinkFa
         CopyKind::Mirror => "is excluded, but its mirror goes on until it is deleted here",
         CopyKind::Merge => "is excluded, but its merge goes on: `links remove` the pattern, and add it again",
     };
-    about_source("excluded", names, text)
+    about_source(FactKind::Excluded, names, text)
 }
 
-fn about_source(kind: &str, LinkedNames { stream, link, source_stream }: LinkedNames<'_>, text: &str) -> LinkFact {
+fn about_source(kind: FactKind, LinkedNames { stream, link, source_stream }: LinkedNames<'_>, text: &str) -> LinkFact {
     LinkFact {
         link: link.to_owned(),
         stream: stream.to_owned(),
@@ -156,9 +163,15 @@ impl Links {
         Ok(facts)
     }
 
-    async fn link_stream(&self, name: &str, matched: MatchedStream<'_>, kind: CopyKind) -> Result<(), LinkError> {
+    pub(crate) async fn link_stream(
+        &self,
+        link: &Link,
+        name: &str,
+        matched: MatchedStream<'_>,
+        kind: CopyKind,
+    ) -> Result<(), LinkError> {
         if kind == CopyKind::Merge {
-            return self.add_merge(name, matched).await;
+            return self.add_merge(link, name, matched).await;
         }
         if matched.stream.name == SCHEMAS.name {
             self.local().schemas_stream().await?;
@@ -169,7 +182,7 @@ impl Links {
                 Err(LinkRefusal::Exists.because("the stream is here under another name"))
             }
             None => {
-                let Err(error) = self.create_mirror(name, matched).await else { return Ok(()) };
+                let Err(error) = self.create_mirror(link, name, matched).await else { return Ok(()) };
                 // The controller may have created it first, for a queue or for another pattern.
                 let own = self.stream(name).ok_or(error)?;
                 self.adopt_mirror(own, matched).await

@@ -76,6 +76,7 @@ impl Links {
             roles::become_mirror(stored, &link.stored.cluster_id, &theirs.name, generation);
             stored.own_groups.clone_from(&theirs.own_groups);
             self.inherit_first_stream(stream.name(), stored, theirs);
+            // These queues deliver in the other cluster now. If they went on here, each job would run in both.
             stored.stopped_queues.clone_from(&theirs.moved_queues);
         })
         .await?;

@@ -15,7 +15,7 @@ use crate::Links;
 use crate::commands::{CommandResult, RunMode, Selection, gather};
 use crate::concurrently::concurrently;
 use crate::controller::{MatchedStream, NewMirror, matching_pattern};
-use crate::facts::{Outcome, fact};
+use crate::facts::{FactKind, Outcome, fact};
 use crate::stored::{ATTEMPTS_MAX, Stream};
 
 /// With this `since` in a pattern, what the source has removed so far does not count as missed.
@@ -136,7 +136,7 @@ impl Links {
         };
         let name = stream.name();
         let text = format!("{name}  {amount} messages from before the new start would be lost: back it up first");
-        Some(LinkFact { stream: name.to_owned(), count, ..fact("would-lose-history", text) })
+        Some(LinkFact { stream: name.to_owned(), count, ..fact(FactKind::WouldLoseHistory, text) })
     }
 
     fn would_reset(&self, Reset { stream, link, .. }: &Reset<'_>) -> LinkFact {
@@ -194,7 +194,7 @@ impl Links {
         }
         self.local().commit(Command::DeleteStream(DeleteStream::named(old.agreed.name.clone()))).await?;
         // It is no failure if the controller has created the mirror first.
-        if let Err(error) = self.local().commit(LinkCommand::Create { stream, value }).await
+        if let Err(error) = self.local().commit(LinkCommand::Create { stream, value, link: None }).await
             && self.stream(old.name()).is_none()
         {
             return Err(error.followed_by("The mirror is deleted, and the link copies it anew once that is mended"));

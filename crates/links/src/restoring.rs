@@ -25,6 +25,7 @@ impl Links {
             for range in &mut strays {
                 range.end = range.end.min(end);
             }
+            // Outside of a gap, they are ordinary messages of the restored log, and publishing would repeat them.
             strays.retain(|range| {
                 partition.gaps.iter().any(|gap| gap.start.get() <= range.start && range.end <= gap.end.get())
             });
@@ -34,6 +35,7 @@ impl Links {
         if self.knows_origins() {
             let mut stored = stored_stream(Some(linked), stream.definition.at);
             let ends = stream.pointers.iter().map(|pointer| pointer.end.get()).collect();
+            // The original may have used the next offsets. Under its origin, merges would take new messages for those.
             origins::begin_origin(&mut stored, ends, self.local().now());
             partitions.entry(PartitionId::default()).or_default().restored_history = stored.history;
         }

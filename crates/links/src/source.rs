@@ -77,11 +77,16 @@ impl Links {
             self.add_ends(&mut streams).await;
         }
 
+        let registry = self.stream(SCHEMAS.name);
         Ok(SourceDescription {
             uses_schemas,
             cluster_id,
             version,
             schema_registry: self.local().schema_registry(),
+            registry_identity: registry.as_ref().map(|registry| registry.stored.identity),
+            registry_counterpart: registry
+                .and_then(|it| Some(it.counterpart()?.cluster_id.clone()))
+                .unwrap_or_default(),
             time: self.local().check_failover_level().is_ok().then(|| self.local().now().as_nanos()),
             streams,
             lacks_link_to_caller: !request.cluster_id.is_empty() && !self.can_copy_from(&request.cluster_id).await,

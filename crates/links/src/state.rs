@@ -5,7 +5,7 @@ use std::io;
 use std::time::UNIX_EPOCH;
 
 use liftbridge_broker::{LinkError, LinkRefusal};
-use liftbridge_proto::v1::LinkFact;
+use liftbridge_proto::v1::{LinkFact, LinkedStreamStatus};
 use liftbridge_types::Timestamp;
 use tonic::{Code, Status};
 
@@ -87,6 +87,35 @@ impl State {
         let fact = cause.into_fact();
         let status = self.because(&fact.text);
         CopyStatus { fact: Some(Box::new(fact)), ..status }
+    }
+}
+
+/// What a row of the status stands for. If the parts of a row differ, the last of these counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum RowKind {
+    Link,
+    /// A stream of the source that has no copy here.
+    Stream,
+    Merge,
+    Mirror,
+    Source,
+}
+
+impl RowKind {
+    /// Scripts and the servers of other releases read it, so it never changes.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Link => "link",
+            Self::Stream => "stream",
+            Self::Merge => "merge",
+            Self::Mirror => "mirror",
+            Self::Source => "source",
+        }
+    }
+
+    /// `None` for a part of a row that does not know its kind.
+    pub(crate) fn of(row: &LinkedStreamStatus) -> Option<Self> {
+        [Self::Link, Self::Stream, Self::Merge, Self::Mirror, Self::Source].into_iter().find(|it| it.name() == row.kind)
     }
 }
 

@@ -18,12 +18,12 @@ use liftbridge_types::{LinkedStream, Offset, PartitionId, StreamName, StreamSett
 use prost::Message;
 
 use crate::Links;
-use crate::facts::{Cause, Note, fact};
+use crate::facts::{Cause, FactKind, Note, fact};
 use crate::local_status::{FetcherKey, StatusEntry};
 use crate::losses::copied_partitions;
 use crate::merge_history::with_shortfall;
 use crate::source::positions_to_wire;
-use crate::state::{CopyStatus, Severity, State, waiting};
+use crate::state::{CopyStatus, RowKind, Severity, State, waiting};
 use crate::stored::{Link, Stream};
 
 /// With a very short retention, a user could otherwise make each ordinary lag degrade the cluster.
@@ -68,6 +68,9 @@ impl StatusTable {
     fn add(&mut self, mut part: LinkedStreamStatus) {
         let row = self.rows.entry(RowKey::of(&part)).or_default();
         row.is_degraded |= needs_operator(&part);
+        if RowKind::of(&part) > RowKind::of(row) {
+            row.kind = std::mem::take(&mut part.kind);
+        }
         let rank = |it: &LinkedStreamStatus| (!it.state.is_empty()).then(|| State::from_name(&it.state));
         if rank(&part) > rank(row) {
             row.state = part.state;
@@ -76,7 +79,6 @@ impl StatusTable {
         }
         row.link = part.link;
         row.stream = part.stream;
-        row.kind = part.kind.max(std::mem::take(&mut row.kind));
         row.lag_ms = row.lag_ms.max(part.lag_ms);
         row.worst_lag_ms = row.worst_lag_ms.max(part.worst_lag_ms);
         row.lag_messages = row.lag_messages.saturating_add(part.lag_messages);
@@ -112,7 +114,7 @@ impl StatusTable {
 }
 
 fn is_loss(fact: &LinkFact) -> bool {
-    fact.state == State::Missed.name()
+    State::from_name(&fact.state) == State::Missed
 }
 
 fn needs_operator(status: &LinkedStreamStatus) -> bool {
@@ -123,23 +125,23 @@ fn needs_operator(status: &LinkedStreamStatus) -> bool {
 fn row(links: &[Link], stream: &Stream, source: Option<&StoredSource>) -> LinkedStreamStatus {
     let link = source.and_then(|source| links.iter().find(|link| link.stored.cluster_id == source.cluster_id));
     let kind = match (&stream.stored.mirrored, stream.stored.merged.is_empty()) {
-        (Some(_), _) => "mirror",
-        (None, false) => "merge",
-        (None, true) => "source",
+        (Some(_), _) => RowKind::Mirror,
+        (None, false) => RowKind::Merge,
+        (None, true) => RowKind::Source,
     };
     let link = link.map(|it| it.name.clone()).unwrap_or_default();
     LinkedStreamStatus {
         link,
         stream: stream.name().to_owned(),
-        kind: kind.to_owned(),
+        kind: kind.name().to_owned(),
         ..LinkedStreamStatus::default()
     }
 }
 
 /// The state of a switch or a takeover is worse than `waiting`, and would hide why it does not end.
 fn with_cause_of_wait(mut row: LinkedStreamStatus, of_fetchers: &[StatusEntry]) -> LinkedStreamStatus {
-    if let Some(entry) = of_fetchers.iter().find(|it| it.status.state == State::Waiting.name()) {
-        let note = fact("partition-waits", format_args!("a partition waits: {}", entry.status.detail));
+    if let Some(entry) = of_fetchers.iter().find(|it| State::from_name(&it.status.state) == State::Waiting) {
+        let note = fact(FactKind::PartitionWaits, format_args!("a partition waits: {}", entry.status.detail));
         row.notes.push(note.text.clone());
         row.facts.push(note);
     }
@@ -248,7 +250,7 @@ impl Links {
                 entry_of(State::Switching.because(format_args!("it opens the source again: {reason}")), own)
             }
             None if stored.skips_ids => entry_of(State::TakingOver.because("it skips ids"), own),
-            None if own.kind == "source" => entry_of(State::Writable.because(""), own),
+            None if RowKind::of(&own) == Some(RowKind::Source) => entry_of(State::Writable.because(""), own),
             None => StatusEntry { status: own, ..StatusEntry::default() },
         });
         for source in stored.merged.iter().filter(|it| !it.shortfall.is_empty()) {
@@ -415,13 +417,15 @@ impl Links {
 
 /// Adds to the detail what an operator can do, and gives a kind to a row that has none.
 fn with_remedy(mut row: LinkedStreamStatus) -> LinkedStreamStatus {
-    let remedy = match (State::from_name(&row.state), row.kind.as_str()) {
+    let remedy = match (State::from_name(&row.state), RowKind::of(&row)) {
         (State::Missed, _) => "Run `links accept`",
         (State::Clock, _) => {
             "Set the clocks, or run `links accept`: the keys of these messages may then differ between clusters"
         }
-        (State::Parted | State::Recreated, "merge") => "Run `links accept` to go on with the source's later messages",
-        (State::SourceGone, "merge") => "Run `links remove`",
+        (State::Parted | State::Recreated, Some(RowKind::Merge)) => {
+            "Run `links accept` to go on with the source's later messages"
+        }
+        (State::SourceGone, Some(RowKind::Merge)) => "Run `links remove`",
         (State::Parted, _) => {
             "Copy it anew with `links reset`. That saves its strays; back it up first if the source has lost other \
              messages. `links takeover` would demote the source, and leave the newer messages there behind"
@@ -446,13 +450,13 @@ fn with_remedy(mut row: LinkedStreamStatus) -> LinkedStreamStatus {
     if row.held_back_messages > 0 {
         let count = row.held_back_messages;
         let text = format!("{count} messages are in or behind an open transaction in the source, and wait for its end");
-        row.facts.push(LinkFact { stream: row.stream.clone(), count: Some(count), ..fact("held-back", &text) });
+        row.facts.push(LinkFact { stream: row.stream.clone(), count: Some(count), ..fact(FactKind::HeldBack, &text) });
         sentences.push(text);
     }
     sentences.retain(|it| !it.is_empty());
     row.detail = sentences.join(". ");
     if row.kind.is_empty() {
-        row.kind = if row.stream.is_empty() { "link" } else { "stream" }.to_owned();
+        row.kind = if row.stream.is_empty() { RowKind::Link } else { RowKind::Stream }.name().to_owned();
     }
     row
 }

@@ -4,13 +4,17 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use liftbridge_broker::{AgreedStream, LinkError, LinkRefusal};
-use liftbridge_metadata_raft::{ChangeLinked, ClusterState, LinkCommand, LinkEntry, Linked, LinkedPartition};
+use liftbridge_broker::{AgreedStream, LinkError, LinkRefusal, PositionKind, Positions};
+use liftbridge_metadata_raft::{
+    AddPartitions, ChangeLinked, ClusterState, Command, LinkCommand, LinkEntry, LinkVersion, Linked, LinkedPartition,
+};
 use liftbridge_proto::v1::{Gap, PartitionSpan, StoredFeed, StoredLink, StoredPartition, StoredSource, StoredStream};
 use liftbridge_types::{Offset, PartitionId, SettingOverrides, StreamId, Timestamp, matches_name};
 use prost::Message;
 
 use crate::Links;
+use crate::group_names::label;
+use crate::rules::positions::OwnPositions;
 use crate::rules::{gaps, roles};
 
 /// How often a change is made anew because another one came first.
@@ -106,6 +110,20 @@ impl Stream {
         all.filter(move |it| it.cluster_id == cluster_id)
     }
 
+    /// What becomes of the positions that this group has committed here.
+    pub(crate) fn own_positions_of(&self, group: &Positions) -> OwnPositions {
+        let stored = &self.stored;
+        if stored.mirrored.is_none() {
+            OwnPositions::AwaitGroup
+        } else if group.kind == PositionKind::Queue && stored.stopped_queues.contains(&group.name) {
+            OwnPositions::Replace
+        } else if stored.was_source && !stored.own_groups.contains(&label(group)) {
+            OwnPositions::FollowMovedGroup
+        } else {
+            OwnPositions::Keep
+        }
+    }
+
     /// Whether `--groups` lets the link copy the positions of this group.
     pub(crate) fn copies_group(&self, group: &str) -> bool {
         let Some(options) = self.counterpart().and_then(|it| it.options.as_ref()) else { return true };
@@ -113,9 +131,7 @@ impl Stream {
     }
 
     fn change(&self) -> ChangeLinked {
-        let name = self.agreed.name.clone();
-        let stream_id = self.agreed.id;
-        ChangeLinked { name, stream_id, entry: None, partitions: Vec::new(), changes: SettingOverrides::default() }
+        ChangeLinked::of(self.agreed.name.clone(), self.agreed.id)
     }
 }
 
@@ -263,19 +279,36 @@ impl Links {
         self.local().commit(LinkCommand::Put { name, entry: entry_of(version, &stored) }).await
     }
 
-    /// Waits until this server knows the outcome of all commands that the leader of the metadata has received. For
-    /// that, it commits one without an effect: it removes the link with the empty name, which cannot exist.
-    pub(crate) async fn await_earlier_proposals(&self) -> Result<(), LinkError> {
-        self.put_link(Link { name: String::new(), version: 0, stored: StoredLink::default() }).await
+    /// Lets the metadata refuse a command that arrives after this link has changed. `None` below the level for that.
+    pub(crate) fn version_of(&self, link: &Link) -> Option<LinkVersion> {
+        self.local().has_link_versions_level().then(|| LinkVersion { name: link.name.clone(), version: link.version })
     }
 
     /// Stores a changed stream. It refuses publishers from the same command on in which it becomes a mirror.
-    pub(crate) async fn put_stream(&self, stream: &Stream, mut changes: SettingOverrides) -> Result<(), LinkError> {
+    pub(crate) async fn put_stream(&self, stream: &Stream, changes: SettingOverrides) -> Result<(), LinkError> {
+        self.local().commit(LinkCommand::Change(self.command_to_put(stream, changes))).await
+    }
+
+    fn command_to_put(&self, stream: &Stream, mut changes: SettingOverrides) -> ChangeLinked {
         self.set_mirror(&mut changes, &stream.stored);
+        if stream.stored.mirrored.is_none() && stream.agreed.overrides.topic_configs.is_mirror() {
+            self.mark_ids_of_former_mirror(&stream.agreed.overrides, &mut changes);
+        }
         let mut stored = stream.stored.clone();
         self.forget_unlinked_competing_source(&mut stored);
-        let entry = Some(entry_of(stream.version, &stored));
-        self.local().commit(LinkCommand::Change(ChangeLinked { entry, changes, ..stream.change() })).await
+        ChangeLinked { entry: Some(entry_of(stream.version, &stored)), changes, ..stream.change() }
+    }
+
+    /// Gives a mirror more partitions. A promotion that has not seen them is refused, and so is this command after one.
+    /// Such a partition would open without the messages of its source, and without a gap.
+    pub(crate) async fn add_partitions(&self, mirror: &Stream, partitions: u32) -> Result<(), LinkError> {
+        if !self.local().has_link_versions_level() {
+            let command = AddPartitions { name: mirror.agreed.name.clone(), partitions };
+            return self.local().commit(Command::AddPartitions(command)).await;
+        }
+        let entry = Some(entry_of(mirror.version, &mirror.stored));
+        let command = ChangeLinked { entry, partition_count: Some(partitions), ..mirror.change() };
+        self.local().commit(LinkCommand::Change(command)).await
     }
 
     /// Without a link, a takeover only detaches the stream. A link that is added later must not demote its former
@@ -300,6 +333,16 @@ impl Links {
         name: &str,
         change: impl Fn(&mut Stream) -> Result<(), LinkError>,
     ) -> Result<Stream, LinkError> {
+        self.change_stream_for(None, name, change).await
+    }
+
+    /// The same, but it stays stale if `link` has changed.
+    pub(crate) async fn change_stream_for(
+        &self,
+        link: Option<LinkVersion>,
+        name: &str,
+        change: impl Fn(&mut Stream) -> Result<(), LinkError>,
+    ) -> Result<Stream, LinkError> {
         for _ in 0..ATTEMPTS_MAX {
             let before = self
                 .stream(name)
@@ -309,7 +352,9 @@ impl Links {
             if stream.stored == before.stored {
                 return Ok(stream);
             }
-            match self.put_stream(&stream, SettingOverrides::default()).await {
+            let command =
+                ChangeLinked { link: link.clone(), ..self.command_to_put(&stream, SettingOverrides::default()) };
+            match self.local().commit(LinkCommand::Change(command)).await {
                 Err(LinkError::Stale) => {}
                 stored => return stored.map(|()| stream),
             }

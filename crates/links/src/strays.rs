@@ -34,7 +34,7 @@ use self::moving::Destination;
 use crate::Links;
 use crate::commands::{CommandResult, Selection};
 use crate::concurrently::concurrently;
-use crate::facts::{Outcome, StrayFate, fact};
+use crate::facts::{FactKind, Outcome, StrayFate, fact};
 use crate::stored::Stream;
 
 /// For so long after a failure, more streams are begun. If each waited for a lost source, the report would be too late.
@@ -117,12 +117,14 @@ impl Links {
         let mut remade = BTreeMap::new();
         match action {
             StrayAction::List => {}
+            // Below this level nothing is hidden, so discarded strays would leave the list and stay readable.
             StrayAction::Discard => self.local().check_failover_level()?,
             StrayAction::Publish => {
                 if selection == Selection::Pattern && streams.iter().any(|it| !self.stray_ranges(it).is_empty()) {
                     remade = self.remade_streams().await?;
                 }
                 facts = self.publish_schemas_for(&streams, selection).await?;
+                // The registry's strays have gone as versions. As records they would overwrite those of the source.
                 streams.retain(|stream| stream.name() != SCHEMAS.name);
             }
         }
@@ -162,7 +164,7 @@ impl Links {
                 "{}  is no mirror, so `{}` may lack all its messages: see `links status`",
                 row.stream, row.link
             );
-            facts.push(LinkFact { stream: row.stream, link: row.link, ..fact("not-linked", text) });
+            facts.push(LinkFact { stream: row.stream, link: row.link, ..fact(FactKind::NotLinked, text) });
         }
         facts
     }
@@ -242,7 +244,7 @@ impl Links {
             }
             let text =
                 format!("{name}  still shows them at their old offsets too, because the upgrade is not finalized");
-            warning = Some(LinkFact { stream: name.to_owned(), ..fact("strays-not-hidden", text) });
+            warning = Some(LinkFact { stream: name.to_owned(), ..fact(FactKind::StraysNotHidden, text) });
         }
         let mut facts = self.move_strays(stream, Destination::Source).await?;
         facts.extend(warning);
@@ -282,18 +284,19 @@ fn left(stream: &str, count: u64, reason: impl Display) -> LinkFact {
     let text = format!(
         "{stream}  {count} strays are left, because {reason}. Decide with `links strays {stream} --publish` or `--discard`"
     );
-    LinkFact { stream: stream.to_owned(), count: Some(count), ..fact("strays-left", text) }
+    LinkFact { stream: stream.to_owned(), count: Some(count), ..fact(FactKind::StraysLeft, text) }
 }
 
 /// Adds to a failure what the command has done. The next run cannot tell of the strays that were lost.
 fn with_progress<'a>(error: LinkError, facts: &'a [LinkFact], mut left: BTreeSet<&'a str>) -> LinkError {
-    let streams_with = |kinds: &[&str]| {
-        BTreeSet::from_iter(facts.iter().filter(|it| kinds.contains(&it.kind.as_str())).map(|it| it.stream.as_str()))
+    let streams_with = |kinds: &[FactKind]| {
+        let chosen = facts.iter().filter(|fact| FactKind::of(fact).is_some_and(|kind| kinds.contains(&kind)));
+        BTreeSet::from_iter(chosen.map(|fact| fact.stream.as_str()))
     };
-    left.extend(streams_with(&["strays-left"]));
-    let done = streams_with(&["strays-published", "strays-discarded"]);
+    left.extend(streams_with(&[FactKind::StraysLeft]));
+    let done = streams_with(&[FactKind::StraysPublished, FactKind::StraysDiscarded]);
     let mut progress = format!("Done: {}. Left, wholly or in part: {}", names(&done), names(&left));
-    let lossy = streams_with(&["strays-removed", "strays-damaged"]);
+    let lossy = streams_with(&[FactKind::StraysRemoved, FactKind::StraysDamaged]);
     if !lossy.is_empty() {
         progress = format!("{progress}. Retention or damage has taken strays of: {}", names(&lossy));
     }

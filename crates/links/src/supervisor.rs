@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_boxed::boxed;
-use liftbridge_broker::LinkError;
 use liftbridge_proto::v1::StoredSource;
 use liftbridge_proto::v1::stored_stream::Handover;
 use liftbridge_types::PartitionId;
@@ -14,12 +13,10 @@ use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::Links;
-use crate::concurrently::concurrently;
 use crate::controller::{LinkController, TakeoverWork};
 use crate::fetcher::{Assignment, Fetcher, FetcherMode};
 use crate::local_status::{FetcherKey, FetcherStats};
 use crate::rules::conflicts::ConflictPolicy;
-use crate::rules::origins;
 use crate::stored::{Link, Stream};
 
 /// A burst of changes is looked at once.
@@ -32,7 +29,7 @@ const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
 /// A running task, and what it was made from. Dropping it ends the task.
 struct Task<V> {
     made_from: V,
-    handle: AbortOnDropHandle<()>,
+    _handle: AbortOnDropHandle<()>,
 }
 
 impl<V: PartialEq> Task<V> {
@@ -45,14 +42,7 @@ impl<V: PartialEq> Task<V> {
             return task;
         }
         let handle = AbortOnDropHandle::new(tokio::spawn(Box::pin(start(&made_from))));
-        Self { made_from, handle }
-    }
-
-    /// Waits until the task has ended. Another thread may be running it just now.
-    async fn end(self) -> V {
-        self.handle.abort();
-        let _ = self.handle.await;
-        self.made_from
+        Self { made_from, _handle: handle }
     }
 }
 
@@ -78,7 +68,6 @@ impl Links {
                 self.remotes.lock().retain(|name, _| links.iter().any(|link| link.name == *name));
                 fetchers = self.reconcile_fetchers(fetchers, &links);
                 let controlled = if is_controller { &links[..] } else { &[] };
-                self.end_removed_merges(&mut controllers).await;
                 controllers = self.reconcile_controllers(controllers, controlled);
                 takeovers = TakeoverWork::Pending;
             }
@@ -98,37 +87,6 @@ impl Links {
     pub(crate) fn pause_between_passes(&self) -> Duration {
         let count = self.local().state(|state| state.links().streams.len());
         PAUSE_FOR_EACH_STREAM.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX)).min(PAUSE_MAX)
-    }
-
-    /// A link's controller may still add merges after `links remove` has ended the others.
-    async fn end_removed_merges(&self, running: &mut Controllers) {
-        let is_outdated = |link: &Link| link.stored.merges.iter().any(|it| self.has_lost_merge(link, &it.pattern));
-        for (_, task) in Vec::from_iter(running.extract_if(.., |_, task| is_outdated(&task.made_from))) {
-            let former = task.end().await;
-            if let Err(error) = self.end_merges_of(&former).await {
-                tracing::warn!(link = former.name, %error,
-                    "merges of a removed link may be left: if `links status` shows any, add and remove it again");
-            }
-        }
-    }
-
-    fn has_lost_merge(&self, former: &Link, pattern: &str) -> bool {
-        let has_it = |link: &Link| link.stored.merges.iter().any(|it| it.pattern == pattern);
-        has_it(former) && !self.link_to(&former.stored.cluster_id).as_ref().is_some_and(has_it)
-    }
-
-    async fn end_merges_of(&self, former: &Link) -> Result<(), LinkError> {
-        self.await_earlier_proposals().await?;
-        let is_removed = |source: &StoredSource| {
-            source.cluster_id == former.stored.cluster_id
-                && source.options.as_ref().is_some_and(|it| self.has_lost_merge(former, &it.pattern))
-        };
-        let mut streams = self.linked_streams();
-        streams.retain(|stream| stream.stored.merged.iter().any(is_removed));
-        let ending = concurrently(
-            streams.iter().map(|it| self.update_stream(it.name(), |stored| origins::end_merges(stored, is_removed))),
-        );
-        ending.await.into_iter().collect()
     }
 
     /// Returns one link controller for each of `links`. The other running ones end, and their status is forgotten.

@@ -36,7 +36,7 @@ pub use balancing::{BALANCING_LEVEL, MoveSelection, PartitionChange, SetBalancin
 pub use groups::{GROUP_SIZE_MAX, JoinGroup, LeaveGroup, ReportCoordinator};
 pub use housekeeping::{DeclareSettings, HOUSEKEEPING_LEVEL, TombstonesUpdate};
 pub use kafka::{AddPartitions, AdvertiseKafka, KAFKA_LEVEL};
-pub use links::{ChangeLinked, FAILOVER_LEVEL, LINKS_LEVEL, LinkCommand};
+pub use links::{ChangeLinked, FAILOVER_LEVEL, LINK_VERSIONS_LEVEL, LINKS_LEVEL, LinkCommand, LinkVersion};
 pub use network::{NETWORK_LEVEL, ReportUnreachable};
 pub use operations::{FinalizeUpgrade, OPERATIONS_LEVEL, SetMaintenance};
 pub use producers::{ChosenNames, OpenProducer, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL, ReleaseProducerNames};
@@ -230,6 +230,7 @@ impl Command {
             | Self::SetReplicaCount(_)
             | Self::DrainBroker(_)
             | Self::RebalanceReplicas => 2,
+            Self::ChangeAccess(change) if links::names_only_schemas(change) => LINK_VERSIONS_LEVEL,
             Self::ChangeAccess(change) if operations::names_their_actions(change) => OPERATIONS_LEVEL,
             Self::ChangeAccess(change) => match **change {
                 AccessChange::RotatePassword { .. } | AccessChange::EndOverlap { .. } => crate::NETWORK_LEVEL,
@@ -245,6 +246,7 @@ fn settings_level(set: &SettingOverrides, unset: &[StreamSetting]) -> u32 {
     // Some configs have no row: Kafka's own, other products' names for checks, and the marks of the servers.
     let of_configs = set.topic_configs.iter().map(|(name, _)| match name {
         TopicConfigs::INFLOW => ARCHIVE_LEVEL,
+        SchemaSettings::OTHER_REGISTRIES => LINK_VERSIONS_LEVEL,
         _ if SchemaSettings::has_config(name) => SCHEMAS_LEVEL,
         _ => KAFKA_LEVEL,
     });

@@ -149,10 +149,19 @@ pub struct ChangePartition {
 /// What an operator changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PartitionChange {
-    /// All messages before this offset are done, and no others.
-    Seek(Offset),
+    /// The messages before this offset are done, and all later ones are delivered.
+    Seek(Offset, DelayedMessages),
     /// These messages become available again, with a delivery count of 0.
     Redeliver(Vec<OriginalMessage>),
+}
+
+/// What a seek does with the delayed messages before its offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DelayedMessages {
+    /// They are delivered when they are due.
+    Keep,
+    /// They are done.
+    Skip,
 }
 
 /// The message that a dead letter is a copy of. Its time tells it from another message at the same offset, also after

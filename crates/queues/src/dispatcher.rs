@@ -112,14 +112,31 @@ struct Partition {
     unsaved_count: u64,
     /// The newest write that has this partition and is committed.
     saved_write: u64,
-    /// Why its messages cannot be read.
-    trouble: Option<String>,
+    trouble: Option<Trouble>,
     /// Whether writes have the tickets and the locks: see `handover`.
     saves_tickets: bool,
     /// The page whose due times are being read.
     page_read: Option<PageRead>,
     /// `None` in a queue without order.
     order: Option<KeyOrder>,
+}
+
+/// Why a partition delivers nothing.
+#[derive(Debug)]
+enum Trouble {
+    /// Its messages cannot be read, for this reason.
+    Unreadable(String),
+    /// A job still runs whose message has left the log, so its key cannot be read.
+    UnknownKey,
+}
+
+impl Trouble {
+    fn text(&self) -> String {
+        match self {
+            Self::Unreadable(reason) => reason.clone(),
+            Self::UnknownKey => "a running job's message has left the stream, so all keys wait for that job".to_owned(),
+        }
+    }
 }
 
 impl Dispatcher {

@@ -103,10 +103,11 @@ mod report;
 mod state;
 mod store;
 mod ticket;
+mod unfinished;
 
 pub use calls::{
-    AskProgress, ChangePartition, Delivery, LeaderProgress, OriginalMessage, PartitionChange, PartitionChanged,
-    RangeResult, SettleTickets, StoreAction, StoreAnswer, StoreCall, Take,
+    AskProgress, ChangePartition, DelayedMessages, Delivery, LeaderProgress, OriginalMessage, PartitionChange,
+    PartitionChanged, RangeResult, SettleTickets, StoreAction, StoreAnswer, StoreCall, Take,
 };
 pub use copies::{DeadLetter, Origin, RetryHeaders, copy_for_replay};
 pub use dispatcher::{
@@ -124,3 +125,4 @@ pub use report::{Report, failed_stream, retry_stream};
 pub use state::{FinalFailure, Head, PAGE_OFFSETS, Page, Reason, State, StateId, StreamPartition, Totals};
 pub use store::{IfMissing, MEMORY, Store, store_partition_of};
 pub use ticket::{ERROR_BYTES_MAX, SETTLED_OFFSETS_MAX, Settlement, Ticket, Verdict};
+pub use unfinished::Unfinished;

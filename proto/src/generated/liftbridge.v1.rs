@@ -6557,6 +6557,9 @@ pub struct CreateLinkedCommand {
     /// If set, the stream takes the place of the one of its name, whose entry must have this version. From level 18 on.
     #[prost(uint64, optional, tag = "3")]
     pub replaced_version: ::core::option::Option<u64>,
+    /// If set, the link of this name must have this version. From level 26 on.
+    #[prost(message, optional, tag = "4")]
+    pub link: ::core::option::Option<LinkEntryState>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangeLinkedCommand {
@@ -6570,6 +6573,12 @@ pub struct ChangeLinkedCommand {
     pub partitions: ::prost::alloc::vec::Vec<LinkEntryState>,
     #[prost(message, optional, tag = "5")]
     pub changes: ::core::option::Option<StreamOverrides>,
+    /// If set, the link of this name must have this version. From level 26 on.
+    #[prost(message, optional, tag = "6")]
+    pub link: ::core::option::Option<LinkEntryState>,
+    /// If set, the stream gets more partitions, so that it has this many. From level 26 on.
+    #[prost(uint32, optional, tag = "7")]
+    pub partition_count: ::core::option::Option<u32>,
 }
 /// A partition that moves to other brokers.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9620,6 +9629,41 @@ pub struct DescribedQueue {
     /// The leader of a partition has not answered, so there may be more members.
     #[prost(bool, tag = "5")]
     pub lacks_members: bool,
+    /// Only in the answer to a seek: the unfinished jobs that it has skipped. Absent if the server is too old to say.
+    #[prost(uint64, optional, tag = "6")]
+    pub skipped_jobs: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CountJobsResponse {
+    /// One for each queue and stream.
+    #[prost(message, repeated, tag = "1")]
+    pub counts: ::prost::alloc::vec::Vec<UnfinishedJobs>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnfinishedJobs {
+    /// Empty if the caller may not describe it.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub stream: ::prost::alloc::string::String,
+    /// Whether the queue keeps the order of each key.
+    #[prost(bool, tag = "3")]
+    pub is_ordered: bool,
+    /// The offsets that the queue has not reached. Some may have no message, or a delayed one.
+    #[prost(uint64, tag = "4")]
+    pub unread: u64,
+    /// The jobs that were delivered, and wait for an outcome, a retry or their dead letter.
+    #[prost(uint64, tag = "5")]
+    pub pending: u64,
+    /// The jobs that wait for an earlier one with the same key.
+    #[prost(uint64, tag = "6")]
+    pub blocked: u64,
+    /// The jobs that wait for the time that their publisher has set.
+    #[prost(uint64, tag = "7")]
+    pub delayed: u64,
+    /// How many of all these a seek to the position would skip.
+    #[prost(uint64, tag = "8")]
+    pub skipped_by_seek: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueuePartition {
@@ -10124,7 +10168,8 @@ pub mod queues_client {
                 .insert(GrpcMethod::new("liftbridge.v1.Queues", "DescribeQueue"));
             crate::untyped::call(&mut self.inner, req, path, codec).await
         }
-        /// Makes all messages before a position done, and no others. The queue must have no members.
+        /// Makes the messages before a position done, and delivers all later ones. A move back keeps the delayed messages
+        /// before the position. The queue must have no members.
         pub async fn seek_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::SeekQueueRequest>,
@@ -10144,6 +10189,32 @@ pub mod queues_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("liftbridge.v1.Queues", "SeekQueue"));
+            crate::untyped::call(&mut self.inner, req, path, codec).await
+        }
+        /// Counts the unfinished jobs before a position, which a seek or a truncation would lose. It changes nothing. Without
+        /// a `queue`, it counts for each queue that reads `stream`.
+        pub async fn count_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SeekQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CountJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::untyped::UntypedCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Queues/CountJobs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Queues", "CountJobs"));
             crate::untyped::call(&mut self.inner, req, path, codec).await
         }
         /// Reads a part of the dead letters. Call it again with `next` until that is absent.
@@ -10289,11 +10360,21 @@ pub mod queues_server {
             &self,
             request: tonic::Request<super::QueueRequest>,
         ) -> std::result::Result<tonic::Response<super::DescribedQueue>, tonic::Status>;
-        /// Makes all messages before a position done, and no others. The queue must have no members.
+        /// Makes the messages before a position done, and delivers all later ones. A move back keeps the delayed messages
+        /// before the position. The queue must have no members.
         async fn seek_queue(
             &self,
             request: tonic::Request<super::SeekQueueRequest>,
         ) -> std::result::Result<tonic::Response<super::DescribedQueue>, tonic::Status>;
+        /// Counts the unfinished jobs before a position, which a seek or a truncation would lose. It changes nothing. Without
+        /// a `queue`, it counts for each queue that reads `stream`.
+        async fn count_jobs(
+            &self,
+            request: tonic::Request<super::SeekQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CountJobsResponse>,
+            tonic::Status,
+        >;
         /// Reads a part of the dead letters. Call it again with `next` until that is absent.
         async fn list_dead_letters(
             &self,
@@ -10769,6 +10850,49 @@ pub mod queues_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SeekQueueSvc(inner);
+                        let codec = crate::untyped::UntypedCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Queues/CountJobs" => {
+                    #[allow(non_camel_case_types)]
+                    struct CountJobsSvc<T: Queues>(pub Arc<T>);
+                    impl<T: Queues> tonic::server::UnaryService<super::SeekQueueRequest>
+                    for CountJobsSvc<T> {
+                        type Response = super::CountJobsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SeekQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queues>::count_jobs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CountJobsSvc(inner);
                         let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -13273,6 +13397,9 @@ pub struct QueueChangeRequest {
     pub seek: ::core::option::Option<u64>,
     #[prost(message, repeated, tag = "6")]
     pub originals: ::prost::alloc::vec::Vec<QueueOriginal>,
+    /// With `seek`: the delayed messages before that offset stay.
+    #[prost(bool, tag = "7")]
+    pub keeps_delayed: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueOriginal {
@@ -19134,6 +19261,9 @@ pub struct GetSchemaRequest {
     /// With `id`: a context of an outside registry, such as `.prod`. Each context has its own ids.
     #[prost(string, tag = "5")]
     pub context: ::prost::alloc::string::String,
+    /// A schema that the caller may not read is refused with PERMISSION_DENIED. Otherwise it looks as if it were missing.
+    #[prost(bool, tag = "6")]
+    pub reports_denial: bool,
     #[prost(oneof = "get_schema_request::Name", tags = "1, 2, 3, 4")]
     pub name: ::core::option::Option<get_schema_request::Name>,
 }
@@ -20222,6 +20352,9 @@ pub struct LinkPattern {
     /// Only in a request. The server sets `start_time` to the source's present time.
     #[prost(bool, tag = "14")]
     pub starts_at_end: bool,
+    /// Whether the schema ids in the messages mean the same here, although the clusters have two registries.
+    #[prost(bool, tag = "15")]
+    pub has_same_schema_ids: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LinkStatusRequest {}
@@ -20378,6 +20511,12 @@ pub struct SourceDescription {
     /// Its clock. Absent below feature level 18, where it may also leave out `lineage` and `deleted_before`.
     #[prost(int64, optional, tag = "7")]
     pub time: ::core::option::Option<i64>,
+    /// The identity of its `__schemas`. Absent if it has none, or is too old to say.
+    #[prost(int64, optional, tag = "8")]
+    pub registry_identity: ::core::option::Option<i64>,
+    /// The cluster whose `__schemas` that stream mirrors, or has taken the place of. Empty if there is none.
+    #[prost(string, tag = "9")]
+    pub registry_counterpart: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SourceStream {
@@ -21127,6 +21266,9 @@ pub struct StoredFeed {
     /// The messages of the ranges that `missed` had no more room for.
     #[prost(uint64, tag = "17")]
     pub earlier_missed: u64,
+    /// Whether the copy waits before a loss. Otherwise `accepted` is about an earlier loss, and allows no further one.
+    #[prost(bool, tag = "18")]
+    pub is_stopped_at_loss: bool,
 }
 /// Where the messages of a stream with merges were published. An origin names one writable stream in one cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]

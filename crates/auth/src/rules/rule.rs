@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use liftbridge_types::{NAME_BYTES_MAX, StreamName, Subject};
+use liftbridge_types::{NAME_BYTES_MAX, SCHEMA_SUBJECT_BYTES_MAX, StreamName, Subject};
 
 use super::action::ActionSet;
 use super::invalid::{InvalidRule, check_name};
@@ -82,6 +82,21 @@ pub enum Named {
     Prefix(Arc<str>),
 }
 
+impl Named {
+    /// One of its names. A prefix is valid if it begins a valid name.
+    fn example(&self) -> String {
+        match self {
+            Self::Prefix(prefix) if prefix.len() < NAME_BYTES_MAX => format!("{prefix}x"),
+            Self::Name(name) | Self::Prefix(name) => name.to_string(),
+        }
+    }
+}
+
+/// A name with a `*` is left out, because its rule could not be told from that of a prefix.
+fn is_subject_of_schemas(name: &str) -> bool {
+    (1..=SCHEMA_SUBJECT_BYTES_MAX).contains(&name.len()) && !name.contains(|it: char| it.is_control() || it == '*')
+}
+
 /// The resources of a rule.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Scope {
@@ -139,14 +154,19 @@ impl Scope {
         }
     }
 
+    /// Whether it has a name that only a subject of schemas can have, such as `shop/money.proto`. Those subjects count
+    /// as streams in rules.
+    pub fn fits_only_schemas(&self) -> bool {
+        matches!(self, Self::Stream(named) if StreamName::new(&named.example()).is_err())
+    }
+
     fn check(&self) -> Result<(), InvalidRule> {
-        let (name, example) = match self.named() {
-            None => return Ok(()),
-            Some(Named::Name(name)) => (name, name.to_string()),
-            // A prefix is valid if it begins a valid name.
-            Some(Named::Prefix(prefix)) if prefix.len() < NAME_BYTES_MAX => (prefix, format!("{prefix}x")),
-            Some(Named::Prefix(prefix)) => (prefix, prefix.to_string()),
-        };
+        let Some(named) = self.named() else { return Ok(()) };
+        let (Named::Name(name) | Named::Prefix(name)) = named;
+        if self.kind() == Kind::Stream && is_subject_of_schemas(name) {
+            return Ok(());
+        }
+        let example = named.example();
         check_name(&example)?;
         match self {
             Self::Stream(_) => StreamName::new(&example).map(drop).map_err(|error| InvalidRule::name(name, error)),

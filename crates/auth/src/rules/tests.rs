@@ -75,6 +75,16 @@ fn an_explanation_names_the_deciding_rule_or_the_nearest() {
 }
 
 #[test]
+fn a_rule_can_name_any_subject_of_schemas() {
+    for scope in ["stream:shop/money.proto", "stream:shop/*"] {
+        let text = format!("allow ada read {scope}");
+        assert!(ada(&[&text]).allows(Action::FetchMetadata, Resource::stream("shop/money.proto")));
+        assert!(text.parse::<Rule>().unwrap().scope.fits_only_schemas());
+    }
+    assert!(!"allow ada read stream:*".parse::<Rule>().unwrap().scope.fits_only_schemas());
+}
+
+#[test]
 fn a_rule_that_could_never_match_is_refused_with_the_reason() {
     for (rule, reason) in [
         ("allow ada read stream:*-public", "has a `*` before its end"),
@@ -82,7 +92,7 @@ fn a_rule_that_could_never_match_is_refused_with_the_reason() {
         ("allow ada write cluster", "`write` does not apply to a cluster"),
         ("allow ada publish stream:a", "`publish` is no action"),
         ("allow ada read subject:a.>.b", "it is no subject"),
-        ("allow ada read stream:a/b", "is not valid"),
+        ("allow ada read stream:a\tb", "is not valid"),
         ("allow role: read stream:a", "is not valid"),
     ] {
         let error = rule.parse::<Rule>().unwrap_err().to_string();

@@ -8,7 +8,7 @@ use liftbridge_metadata_raft::{
     ARCHIVE_ITEMS_MAX, CataloguedStream, ChangeLinked, FAILOVER_LEVEL, LINKS_LEVEL, LinkCommand, LinkEntry,
     LinkedPartition,
 };
-use liftbridge_types::{Offset, PartitionId, SettingOverrides, StreamId, StreamName};
+use liftbridge_types::{Offset, PartitionId, StreamId, StreamName};
 
 use crate::broker::Broker;
 use crate::errors::ArchiveCallError;
@@ -52,9 +52,7 @@ impl Broker {
             }
         }
         for some in changed.chunks(ARCHIVE_ITEMS_MAX) {
-            let changes = SettingOverrides::default();
-            let command =
-                ChangeLinked { name: name.clone(), stream_id, entry: None, partitions: some.to_vec(), changes };
+            let command = ChangeLinked { partitions: some.to_vec(), ..ChangeLinked::of(name.clone(), stream_id) };
             let committed = self.links().commit(LinkCommand::Change(command)).await;
             committed.map_err(|error| ArchiveCallError::Unavailable(error.to_string()))?;
         }

@@ -279,6 +279,15 @@ impl LinkCalls<'_> {
         if queue.id == 0 || copies_more {
             queue.assigned_owner = Some(QueueOwner::of_link(link));
         }
-        queues.commit(queue).await.map_err(LinkError::unavailable)?.map(drop).ok_or(LinkError::Stale)
+        self.put_queue(queue).await
+    }
+
+    /// Stores a changed copy of a queue.
+    ///
+    /// # Errors
+    /// [`LinkError::Stale`] if the queue has changed since it was read.
+    #[boxed]
+    pub async fn put_queue(self, queue: Queue) -> Result<(), LinkError> {
+        self.broker.queues().commit(queue).await.map_err(LinkError::unavailable)?.map(drop).ok_or(LinkError::Stale)
     }
 }

@@ -1,12 +1,22 @@
-//! The subjects of schemas for which the clients of linked streams need rights.
+//! What links need to know of schemas: the subjects for which clients need rights, and whose ids a message has.
 
 use std::collections::BTreeSet;
 
 use liftbridge_auth::Authorized;
 use liftbridge_boxed::boxed;
-use liftbridge_schemas::View;
+use liftbridge_commitlog::Record;
+use liftbridge_schemas::{Deleted, View};
 
 use crate::{LinkCalls, LinkError};
+
+/// The subjects of a registry.
+#[derive(Debug, Default)]
+pub struct RegistrySubjects {
+    /// Each subject with a version that is not deleted.
+    pub all: BTreeSet<String>,
+    /// Those that other schemas refer to.
+    pub referenced: BTreeSet<String>,
+}
 
 impl LinkCalls<'_> {
     /// The subjects that the checks of a stream use in place of its own ones.
@@ -15,14 +25,27 @@ impl LinkCalls<'_> {
         stream.schemas.as_ref().map(|rules| rules.chosen_subjects.clone()).unwrap_or_default()
     }
 
-    /// All subjects of the cluster's registry.
+    /// A stray of a mirror as its source has to store it. If the two have separate registries, its ids mean other
+    /// schemas there.
+    pub fn marked_for_source(self, mirror: &str, stray: &Record) -> Record {
+        self.broker.schemas().marked_for_copy(mirror, stray).into_owned()
+    }
+
+    /// The subjects of the cluster's registry.
     ///
     /// # Errors
     /// When the registry does not answer.
     #[boxed]
-    pub async fn subjects(self) -> Result<BTreeSet<String>, LinkError> {
+    pub async fn subjects(self) -> Result<RegistrySubjects, LinkError> {
         let registry = self.broker.schemas().registry(&Authorized::internal(())).await;
         let view = View::new(registry.map_err(LinkError::unavailable)?, |_| true);
-        Ok(view.all_after("", false).map(|entry| entry.at.subject.to_string()).collect())
+        let mut subjects = RegistrySubjects::default();
+        for entry in view.all_after("", false) {
+            subjects.all.insert(entry.at.subject.to_string());
+            if !view.referenced_by(&entry, Deleted::Excluded).is_empty() {
+                subjects.referenced.insert(entry.at.subject.to_string());
+            }
+        }
+        Ok(subjects)
     }
 }

@@ -177,6 +177,7 @@ impl QueueCalls<'_> {
             }
         };
 
+        let record = self.broker.schemas().marked_for_copy(reader.partition.route().stream.as_str(), &record);
         let letter = dead_letter(&queue, &reader, &range, &record);
         batch.bytes += letter.payload_bytes();
         match self.copy_to(&on_behalf, &queue, target.as_str(), letter).await {

@@ -161,6 +161,7 @@ impl QueueCalls<'_> {
 
         let on_behalf = self.admit_copy(queue, &report.stream).await.map_err(ReportError::Blocked)?;
         let (reported, message) = self.reported(queue, &report, age).await?;
+        let message = self.broker.schemas().marked_for_copy(&report.stream, &message);
         // Two reports about one message make one copy. After a loss, another message may have the same offset.
         let Origin { stream_id, partition, offset, time, .. } = &reported;
         let id = format!("{}.{stream_id}.{partition}.{offset}.{}", queue.id, time.as_nanos());

@@ -7,14 +7,15 @@ use std::time::Duration;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use liftbridge_auth::Authorized;
 use liftbridge_boxed::boxed;
-use liftbridge_metadata_raft::Queue;
+use liftbridge_metadata_raft::{LINK_VERSIONS_LEVEL, Queue};
 use liftbridge_partition::{Classified, Isolation};
 use liftbridge_queues::{
-    ChangePartition, OriginalMessage, PartitionChange, PartitionChanged, QueueError, StreamPartition,
+    ChangePartition, DelayedMessages, OriginalMessage, PartitionChange, PartitionChanged, QueueError, StreamPartition,
 };
 use liftbridge_types::{LogPosition, Offset, PartitionId, QueueStart};
 use tokio::time::Instant;
 
+use super::InputPartition;
 use super::worker::COMMIT_TIMEOUT;
 use crate::broker::QueueCalls;
 use crate::errors::SeekError;
@@ -23,11 +24,11 @@ use crate::read::{CurrentPositions, PartitionMove, ReaderKind, Seek, SeekMode};
 use crate::streams::LocalStream;
 
 /// How many partitions are changed at once.
-const AT_ONCE: usize = 32;
+pub(super) const AT_ONCE: usize = 32;
 /// How long the leader of a partition may take to load the queue.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Make all messages before a position done, and no others.
+/// Make the messages before a position done, and deliver all later ones. A move back keeps delayed messages.
 #[derive(Clone, Debug)]
 pub struct SeekQueue {
     /// The queue.
@@ -60,9 +61,15 @@ impl SeekTo {
     }
 }
 
+/// Where a request leads in one partition.
+pub(super) struct Target {
+    pub(super) input: InputPartition,
+    pub(super) offset: Offset,
+}
+
 /// A move of which only the offsets are needed. They are the same for each isolation, and this one costs no read.
-fn uncounted(to: LogPosition) -> Seek {
-    Seek { reader: ReaderKind::Queue(Isolation::ReadCommitted), to, mode: SeekMode::Apply }
+fn uncounted(to: LogPosition, mode: SeekMode) -> Seek {
+    Seek { reader: ReaderKind::Queue(Isolation::ReadCommitted), to, mode }
 }
 
 fn refused(error: SeekError) -> QueueError {
@@ -83,7 +90,7 @@ impl QueueCalls<'_> {
     ) -> Result<Vec<Offset>, QueueError> {
         let partitions = stream.partitions.iter().map(|partition| (partition.route().partition, None)).collect();
         let position = start.position_at(self.node.replicas.clock.now());
-        let moves = self.plan_moves(stream, &partitions, uncounted(position)).await?;
+        let moves = self.plan_moves(stream, &partitions, uncounted(position, SeekMode::Apply)).await?;
         // A new queue gets the messages of open transactions, because they are committed after it was made.
         Ok(moves
             .iter()
@@ -123,41 +130,72 @@ impl QueueCalls<'_> {
         self.plan_moves(&local, current, Seek { reader: ReaderKind::Queue(isolation), to, mode }).await
     }
 
-    /// Moves a queue that has no workers. All partitions are checked before the first one moves.
+    /// Moves a queue that has no workers, and returns how many unfinished jobs it has skipped. All partitions are
+    /// checked before the first one moves.
     ///
     /// # Errors
     /// See [`QueueError`]. If a leader fails, some partitions may have moved, and the request can be repeated.
     #[boxed]
-    pub async fn seek(self, request: Authorized<SeekQueue>) -> Result<(), QueueError> {
-        let SeekQueue { queue, stream, partition, to } = request.into_request();
-        super::worker::check_accepts_workers(&queue)?;
-        let mut chosen = self.partitions_of(&queue);
+    pub async fn seek(self, request: Authorized<SeekQueue>) -> Result<u64, QueueError> {
+        let request = request.into_request();
+        let queue = &request.queue;
+        super::worker::check_accepts_workers(queue)?;
+        self.check_no_workers(queue).await?;
+        let all_passed = self.passed_jobs(&request, SeekMode::Apply).await?;
+        if all_passed.iter().any(|passed| passed.delayed == DelayedMessages::Keep && passed.jobs.delayed > 0) {
+            self.check_leaders_keep_delayed()?;
+        }
+        let mut skipped_count = 0;
+        let mut changes = Vec::new();
+        for passed in all_passed {
+            skipped_count += passed.jobs.skipped(passed.delayed);
+            let Target { input, offset } = passed.target;
+            // The leader of a paused partition does not load its queues.
+            let resumed = self.broker.streams().resume(&input.stream, input.id.stream_partition.partition).await;
+            resumed.map_err(|error| error.translate(QueueError::Metadata, |_| None))?;
+            let change = PartitionChange::Seek(offset, passed.delayed);
+            changes.push(self.change_partition(queue, input.id.stream_partition, change));
+        }
+        stream::iter(changes).buffered(AT_ONCE).try_for_each(async |_| Ok(())).await?;
+        Ok(skipped_count)
+    }
+
+    /// A leader of an earlier release drops all delayed messages at a seek. It is enough that the servers run a newer
+    /// one, because nothing new is stored.
+    fn check_leaders_keep_delayed(self) -> Result<(), QueueError> {
+        let state = self.node.member.metadata.state();
+        match state.brokers().iter().find(|(_, broker)| broker.feature_level < LINK_VERSIONS_LEVEL) {
+            Some((id, _)) => Err(QueueError::Invalid(format!(
+                "the queue has delayed jobs before that position, which the server `{id}` would drop: upgrade it first"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// The partitions that a request moves, by stream name.
+    pub(super) async fn targets(self, request: &SeekQueue, mode: SeekMode) -> Result<Vec<Target>, QueueError> {
+        let SeekQueue { queue, stream, partition, to } = request;
+        let mut chosen = self.partitions_of(queue);
         chosen.retain(|input| stream.as_ref().is_none_or(|name| name == input.stream.name.as_str()));
         chosen.retain(|input| partition.is_none_or(|number| number == input.id.stream_partition.partition.to_wire()));
         if chosen.is_empty() {
             return Err(QueueError::Invalid("the queue has no such stream or partition".to_owned()));
         }
 
-        self.check_no_workers(&queue).await?;
         let offsets = match to {
-            SeekTo::Offsets(offsets) => offsets,
+            SeekTo::Offsets(offsets) => offsets.clone(),
             SeekTo::Position(position) => {
                 let mut moves = Vec::new();
                 for of_stream in chosen.chunk_by(|one, next| one.stream.id == next.stream.id) {
                     let partitions =
                         of_stream.iter().map(|input| (input.id.stream_partition.partition, None)).collect();
-                    moves.extend(self.plan_moves(&of_stream[0].stream, &partitions, uncounted(position)).await?);
+                    moves.extend(self.plan_moves(&of_stream[0].stream, &partitions, uncounted(*position, mode)).await?);
                 }
                 SeekTo::offsets_of(&moves)
             }
         };
-        let mut changes = Vec::new();
-        for input in &chosen {
-            if let Some(offset) = offsets.get(&input.id.stream_partition) {
-                changes.push(self.change_partition(&queue, input.id.stream_partition, PartitionChange::Seek(*offset)));
-            }
-        }
-        stream::iter(changes).buffered(AT_ONCE).try_for_each(async |_| Ok(())).await
+        let target = |input: InputPartition| Some(Target { offset: *offsets.get(&input.id.stream_partition)?, input });
+        Ok(chosen.into_iter().filter_map(target).collect())
     }
 
     /// Asks the leaders.
@@ -203,11 +241,10 @@ impl QueueCalls<'_> {
         };
         let mut changed = PartitionChanged::default();
         let receipt = match change {
-            PartitionChange::Seek(offset) => {
+            PartitionChange::Seek(offset, delayed) => {
                 let status = reader.replica.status();
-                active.change(|inner| {
-                    inner.dispatcher.seek(stream_partition, offset.min(status.high_watermark).max(status.log_start))
-                })?
+                let offset = offset.min(status.high_watermark).max(status.log_start);
+                active.change(|inner| inner.dispatcher.seek(stream_partition, offset, delayed))?
             }
             PartitionChange::Redeliver(originals) => {
                 let offsets = existing_offsets(&reader, originals, &mut changed.gone).await?;

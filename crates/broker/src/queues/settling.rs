@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use liftbridge_auth::Authorized;
 use liftbridge_boxed::boxed;
-use liftbridge_queues::{QueueError, RangeResult, SettleTickets, Settlement, Ticket, Verdict};
+use liftbridge_queues::{QueueError, RangeResult, SettleTickets, Settlement, StreamPartition, Ticket, Verdict};
 use tokio::time::Instant;
 
 use super::UseQueue;
@@ -55,8 +55,11 @@ fn expired(settlement: Settlement) -> RangeResult {
 impl QueueCalls<'_> {
     /// Hands verdicts to the leaders, and waits until they are stored.
     ///
+    /// The ticket of another queue has expired. After a failover, a worker holds tickets with the ids that its queue
+    /// had in the other cluster, and a refusal would end that worker.
+    ///
     /// # Errors
-    /// When there are too many, or a ticket is one of another queue. Then no verdict counts.
+    /// When there are too many. Then no verdict counts.
     #[boxed]
     pub async fn settle(
         self,
@@ -68,12 +71,14 @@ impl QueueCalls<'_> {
         if verdicts.len() > SETTLE_TICKETS_MAX {
             return Err(QueueError::Invalid(format!("one request settles at most {SETTLE_TICKETS_MAX} tickets")));
         }
-        if let Some((ticket, _)) = verdicts.iter().find(|(ticket, _)| ticket.queue != queue.id) {
-            return Err(QueueError::Invalid(format!("`{ticket}` is a ticket of another queue")));
-        }
-        let settlements = verdicts.into_iter().map(|(ticket, verdict)| Settlement::of(ticket, verdict));
-        let results = self.settle_at_leaders(queue.id, settlements.collect()).await;
-        Ok(results.iter().map(SettleResult::of).collect())
+        let own = verdicts.iter().filter(|(ticket, _)| ticket.queue == queue.id);
+        let settlements = own.map(|(ticket, verdict)| Settlement::of(*ticket, verdict.clone()));
+        let mut results = self.settle_at_leaders(queue.id, settlements.collect()).await.into_iter();
+        let result_of = |(ticket, _): &(Ticket, Verdict)| {
+            let result = if ticket.queue == queue.id { results.next() } else { None };
+            result.as_ref().map_or(SettleResult::Expired, SettleResult::of)
+        };
+        Ok(verdicts.iter().map(result_of).collect())
     }
 
     /// Releases messages of one take that do not reach their worker. Their attempts do not count.
@@ -118,14 +123,19 @@ impl QueueCalls<'_> {
     #[boxed]
     async fn settle_at_leaders(self, queue: u64, settlements: Vec<Settlement>) -> Vec<RangeResult> {
         let mut results = vec![in_doubt(); settlements.len()];
+        let exists = |StreamPartition { stream, partition }| {
+            self.node.replicas.streams.get_by_id(stream).is_some_and(|stream| stream.partition(partition).is_some())
+        };
+        // A partition that stays unknown is deleted, or is one of another cluster. Its worker must not try for ever.
+        let all_exist = || settlements.iter().all(|settlement| exists(settlement.stream_partition));
+        if !all_exist() {
+            self.node.replicas.hear_until(all_exist).await;
+        }
         let mut by_leader = BTreeMap::<_, Vec<_>>::new();
         for (position, settlement) in settlements.into_iter().enumerate() {
-            let Settlement { stream_partition, .. } = settlement;
-            // The id of a stream is the index of its creation.
-            let is_known = self.node.member.agreement.carried_out().get() >= stream_partition.stream.get();
-            match self.leader_of(stream_partition) {
+            match self.leader_of(settlement.stream_partition) {
                 Ok(leader) => by_leader.entry(leader).or_default().push((position, settlement)),
-                Err(_) if is_known && self.node.replicas.streams.get_by_id(stream_partition.stream).is_none() => {
+                Err(_) if !exists(settlement.stream_partition) && !self.broker.has_lost_cluster() => {
                     results[position] = expired(settlement);
                 }
                 Err(_) => {}

@@ -1,5 +1,6 @@
 //! Decodes the messages of one read for one client.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
@@ -8,10 +9,10 @@ use liftbridge_auth::Authorized;
 use liftbridge_commitlog::{Record, empty_means_null};
 use liftbridge_pool::TimeSlice;
 use liftbridge_schemas::{
-    Decoded, DecodedMessage, Decoder, KEY_ID_HEADER, KeyDecoder, LookupAnswer, Part, SchemaLookup, VALUE_ID_HEADER,
-    ValidateError,
+    Decoded, DecodedMessage, Decoder, KEY_ID_HEADER, KeyDecoder, LookupAnswer, OTHER_REGISTRY_HEADER, OtherRegistries,
+    Part, SchemaLookup, VALUE_ID_HEADER, ValidateError,
 };
-use liftbridge_types::{SchemaName, SchemaSettings};
+use liftbridge_types::{Header, SchemaName, SchemaSettings};
 use tokio::time::Instant;
 
 use super::lookups::{Freshness, Lookups, NAMES_MAX, TIMEOUT};
@@ -21,6 +22,7 @@ use crate::broker::SchemaCalls;
 pub struct Decoding {
     decoder: Decoder,
     keys: KeyDecoder,
+    other_registries: OtherRegistries,
     lookups: Lookups,
     message_count: usize,
     /// The schemas that those messages name, and that are not at hand.
@@ -42,6 +44,7 @@ impl SchemaCalls<'_> {
         let mut decoding = Decoding {
             decoder: Decoder::of_stream(stream, &settings),
             keys: KeyDecoder::of_stream(stream, &settings),
+            other_registries: OtherRegistries::of_stream(&settings),
             lookups: Lookups::new(self.broker, request.owner(), Freshness::ThisRequest),
             message_count: records.len(),
             needs: BTreeSet::new(),
@@ -59,6 +62,21 @@ impl SchemaCalls<'_> {
             decoding.lookups.look_up(std::mem::take(&mut decoding.needs), deadline).await;
             time_left = deadline.saturating_duration_since(Instant::now());
         }
+    }
+
+    /// A message of `stream` as it has to be copied to another stream, so that its ids are not misread there.
+    pub(crate) fn marked_for_copy<'a>(self, stream: &str, record: &'a Record) -> Cow<'a, Record> {
+        let checks = self.checks_of(&Authorized::internal(()), stream).unwrap_or_default();
+        let others = OtherRegistries::of_stream(&SchemaSettings::of(&checks));
+        let is_foreign = |part| others.check(part, record.time, |name| last_header(record, name)).is_err();
+        let is_marked = last_header(record, OTHER_REGISTRY_HEADER).is_some();
+        if is_marked || !key_of(record).into_iter().chain([value_of(record)]).any(is_foreign) {
+            return Cow::Borrowed(record);
+        }
+        let mut marked = record.clone();
+        // A copy with too many headers loses its last ones.
+        marked.headers.insert(0, Header { name: OTHER_REGISTRY_HEADER.into(), value: "true".into() });
+        Cow::Owned(marked)
     }
 }
 
@@ -112,6 +130,7 @@ impl Decoding {
 
     fn decode_key(&self, record: &Record) -> Option<Decoded> {
         let key = key_of(record)?;
+        self.other_registries.check(key, record.time, |name| last_header(record, name)).ok()?;
         self.keys.for_key(key, self).ok()??.decode(key, self).ok()
     }
 
@@ -120,6 +139,9 @@ impl Decoding {
         let headers = record.headers.iter().map(|it| (&it.name[..], &it.value[..]));
         if !self.decoder.has_work(value, || empty_means_null(record.key.is_some(), headers)) {
             return None;
+        }
+        if let Err(reason) = self.other_registries.check(value, record.time, |name| last_header(record, name)) {
+            return Some(Err(reason));
         }
         Some(self.decoder.decode(value, self).map_err(|error| match error {
             ValidateError::Mismatch(reason) => reason,

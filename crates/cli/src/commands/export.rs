@@ -173,7 +173,12 @@ impl Export<'_> {
         let half = (SAMPLE_MESSAGES / 2 / parts.len().max(1) as u64).max(1);
         for Part { partition, offsets } in parts {
             let newest = offsets.start.max(Offset::new(offsets.end.get().saturating_sub(half)));
-            for some in [offsets.start..newest, newest..offsets.end] {
+            let mut ranges = vec![offsets.start..newest, newest..offsets.end];
+            if self.table.needs_earlier_rows() {
+                let last_written = Offset::new(offsets.start.get().saturating_sub(half));
+                ranges.extend([Offset::ZERO..last_written, last_written..offsets.start]);
+            }
+            for some in ranges {
                 let mut left = half;
                 let expect = |row: &Row<'_>| {
                     self.table.expect(row);

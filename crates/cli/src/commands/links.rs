@@ -6,6 +6,7 @@ mod failover;
 mod rules;
 mod status;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Subcommand;
@@ -15,6 +16,7 @@ use serde_json::{Value, json};
 use self::chosen::Chosen;
 use crate::confirmation::{ConfirmationArguments, optional_yes};
 use crate::failure::Failure;
+use crate::jobs_at_stake::JobsAtStake;
 use crate::output::{Output, printable};
 use crate::values;
 
@@ -187,7 +189,11 @@ pub(super) async fn run(command: LinksCommand, client: &Client, output: &mut Out
         }
         LinksCommand::Accept { named, .. } => links.change(&named.streams, LinkChange::Accept).await?,
         LinksCommand::Reset { named, confirmation } => {
-            confirmation.confirm_after(&text(&links.plan_reset(&named.streams).await?), "delete these mirrors")?;
+            let plan = links.plan_reset(&named.streams).await?;
+            for stream in BTreeSet::from_iter(plan.facts.iter().filter_map(|fact| fact.stream.as_deref())) {
+                JobsAtStake::new(client).of_reset(stream).await;
+            }
+            confirmation.confirm_after(&text(&plan), "delete these mirrors")?;
             links.change(&named.streams, LinkChange::Reset).await?
         }
         LinksCommand::Strays { named, discard: true, confirmation, .. } => {

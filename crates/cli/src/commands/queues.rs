@@ -5,11 +5,12 @@ mod describe;
 mod work;
 
 use clap::Subcommand;
-use liftbridge_client::{Client, LogPosition, PartitionId, QueueChanges, QueueSeek, QueueStart};
+use liftbridge_client::{Client, LogPosition, PartitionId, QueueChanges, QueueStart};
 use serde_json::json;
 
 use crate::confirmation::ConfirmationArguments;
 use crate::failure::Failure;
+use crate::jobs_at_stake::{JobsAtStake, Scope, warn_of_unknown};
 use crate::output::Output;
 use crate::row_limit::RowLimit;
 use crate::values;
@@ -74,7 +75,8 @@ pub(crate) enum QueuesCommand {
         /// The name of the queue.
         queue: String,
     },
-    /// Move a queue without workers: all messages before the position are done, and all later ones come.
+    /// Move a queue without workers: the messages before the position are done, and all later ones come. A move back
+    /// keeps delayed jobs.
     Seek(SeekArguments),
     /// Run a command for each message. It gets the value on standard input, and exit code 0 means done.
     Work(work::WorkArguments),
@@ -186,12 +188,9 @@ pub(super) async fn run(command: QueuesCommand, client: &Client, output: &mut Ou
             if streams.is_empty() && settings.is_empty() {
                 return Err(Failure::usage("name a setting or --streams: `queues alter --help` lists them"));
             }
-            if !streams.is_empty() && confirmation.asks() {
-                let mut lost = client.describe_queue(&queue).await?.definition.streams;
-                lost.retain(|stream| !streams.contains(stream));
-                if !lost.is_empty() {
-                    confirmation.confirm(&format!("forget what `{queue}` has done in `{}`", lost.join("`, `")))?;
-                }
+            warn_of_settings(client, &queue, &settings).await;
+            if !streams.is_empty() {
+                confirm_new_streams(client, &queue, &streams, confirmation).await?;
             }
             let view = DefinitionView::of(&client.alter_queue(&queue, changes(streams, settings)).await?);
             output.result(&view, || format!("changed the queue `{queue}`\n{}", view.text()))
@@ -209,6 +208,7 @@ pub(super) async fn run(command: QueuesCommand, client: &Client, output: &mut Ou
             output.result(&view, || format!("gave the queue `{queue}` to `{to}`\n{}", view.text()))
         }
         QueuesCommand::Delete { queue, confirmation } => {
+            JobsAtStake::new(client).of_leaving(&queue, |_| true).await;
             confirmation.confirm(&format!("delete the queue `{queue}`, and forget which messages it has done"))?;
             client.delete_queue(&queue).await?;
             output.result(&json!({ "deleted": queue }), || format!("deleted the queue `{queue}`; its streams stay"))
@@ -216,19 +216,50 @@ pub(super) async fn run(command: QueuesCommand, client: &Client, output: &mut Ou
         QueuesCommand::List(limit) => describe::list(&limit.apply(client.list_queues().await?), output),
         QueuesCommand::Describe { queue } => describe::describe(client.describe_queue(&queue).await?, output),
         QueuesCommand::Seek(SeekArguments { queue, to, stream, partition, confirmation }) => {
-            confirmation.confirm(&format!("move the queue `{queue}`, and forget its pending messages"))?;
-            let mut seek = QueueSeek::to(to);
-            if let Some(stream) = stream {
-                seek = seek.stream(stream);
-            }
-            if let Some(partition) = partition {
-                seek = seek.partition(partition);
-            }
-            describe::describe(client.seek_queue(&queue, seek).await?, output)
+            let scope = Scope { queue: Some(&queue), stream: stream.as_deref(), partition };
+            JobsAtStake::new(client).of_seek(scope, to).await;
+            confirmation.confirm(&format!("move the queue `{queue}`"))?;
+            describe::describe(client.seek_queue(&queue, scope.seek_to(to)).await?, output)
         }
         QueuesCommand::Work(arguments) => work::run(arguments, client).await,
         QueuesCommand::Dead(arguments) => dead::list(arguments, client, output).await,
         QueuesCommand::Replay(arguments) => dead::replay(arguments, client, output).await,
         QueuesCommand::Discard(arguments) => dead::discard(arguments, client, output).await,
+    }
+}
+
+/// The queue forgets its progress in each stream that the new list lacks.
+async fn confirm_new_streams(
+    client: &Client,
+    queue: &str,
+    streams: &[String],
+    confirmation: ConfirmationArguments,
+) -> Result<(), Failure> {
+    let mut lost = match client.describe_queue(queue).await {
+        Ok(described) => described.definition.streams,
+        // A script with `--yes` needs no right to describe the queue.
+        Err(error) if !confirmation.asks() => {
+            warn_of_unknown(error);
+            return Ok(());
+        }
+        Err(error) => return Err(error.into()),
+    };
+    lost.retain(|stream| !streams.contains(stream));
+    if lost.is_empty() {
+        return Ok(());
+    }
+    JobsAtStake::new(client).of_leaving(queue, |stream| lost.iter().any(|it| it == stream)).await;
+    confirmation.confirm(&format!("forget what `{queue}` has done in `{}`", lost.join("`, `")))
+}
+
+async fn warn_of_settings(client: &Client, queue: &str, settings: &[(&str, String)]) {
+    let jobs = JobsAtStake::new(client);
+    for (name, text) in settings {
+        match (*name, text.as_str()) {
+            ("order", "none") => jobs.of_ending_order(queue).await,
+            ("dead-letter", "drop") => jobs.of_new_dead_letter_stream(queue, None).await,
+            ("dead-letter", stream) => jobs.of_new_dead_letter_stream(queue, Some(stream)).await,
+            _ => {}
+        }
     }
 }

@@ -89,6 +89,8 @@ pub struct QueueInfo {
     pub partitions: Vec<QueuePartitionInfo>,
     /// Why it does not go on, or why the numbers may be old.
     pub troubles: Vec<String>,
+    /// After a seek: how many unfinished jobs it has skipped. `None` otherwise, and if the server is too old to say.
+    pub skipped_jobs: Option<u64>,
 }
 
 /// A queue in one partition.
@@ -132,7 +134,7 @@ pub struct QueuePartitionInfo {
 /// Where a queue moves to.
 #[derive(Clone, Debug)]
 #[must_use]
-pub struct QueueSeek(v1::SeekQueueRequest);
+pub struct QueueSeek(pub(super) v1::SeekQueueRequest);
 
 impl QueueSeek {
     /// To a position in all partitions.
@@ -380,7 +382,8 @@ impl Client {
         Ok(info(self.router().call_any(v1::QueueRequest { queue: name.to_owned() }, call).await?.0))
     }
 
-    /// Makes all messages before a position done, and all later ones new.
+    /// Makes the messages before a position done, and all later ones new. A move back keeps the delayed messages before
+    /// the position.
     ///
     /// # Errors
     /// When there is no such queue, or it has workers.
@@ -412,7 +415,7 @@ fn definition(v1::QueueDefinition { name, streams, settings: texts, owner }: v1:
 }
 
 fn info(described: v1::DescribedQueue) -> QueueInfo {
-    let v1::DescribedQueue { definition: wire, members, lacks_members, partitions, troubles } = described;
+    let v1::DescribedQueue { definition: wire, members, lacks_members, partitions, troubles, skipped_jobs } = described;
     let partition = |it: v1::QueuePartition| QueuePartitionInfo {
         stream: it.stream,
         partition: PartitionId::from_wire(it.partition).unwrap_or_default(),
@@ -432,7 +435,14 @@ fn info(described: v1::DescribedQueue) -> QueueInfo {
         trouble: Some(it.trouble).filter(|trouble| !trouble.is_empty()),
     };
     let partitions = partitions.into_iter().map(partition).collect();
-    QueueInfo { definition: definition(wire.unwrap_or_default()), members, lacks_members, partitions, troubles }
+    QueueInfo {
+        definition: definition(wire.unwrap_or_default()),
+        members,
+        lacks_members,
+        partitions,
+        troubles,
+        skipped_jobs,
+    }
 }
 
 fn dead_letter(wire: v1::DescribedDeadLetter) -> Option<DeadLetter> {

@@ -65,6 +65,10 @@ impl MoveRequest {
 }
 
 impl Moved {
+    pub(crate) fn with_skipped(self, skipped: u64) -> Self {
+        Self { skipped, ..self }
+    }
+
     pub(crate) fn of(moves: &[PartitionMove]) -> Self {
         let row = |planned: &PartitionMove| MovedPartition {
             partition: planned.partition.get(),

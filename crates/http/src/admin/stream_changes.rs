@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::settings::parse_changes;
+use super::stream_jobs;
 use crate::context::Caller;
 use crate::refusal::{Code, Refusal, quoted};
 
@@ -51,6 +52,8 @@ pub(super) struct CreatedStream {
 pub(super) struct EmptiedStream {
     /// The number of messages.
     removed: u64,
+    /// The unfinished jobs among them. `None` if they could not be counted.
+    unfinished_jobs: Option<u64>,
 }
 
 /// The texts of these errors are those of the Go server, which name no stream.
@@ -129,10 +132,15 @@ pub(super) async fn alter(Caller { broker, gate }: &Caller, name: &str, wanted: 
     Ok(())
 }
 
-pub(super) async fn empty(Caller { broker, gate }: &Caller, name: &str) -> Result<EmptiedStream, Refusal> {
+pub(super) async fn empty(caller: &Caller, name: &str) -> Result<EmptiedStream, Refusal> {
+    let Caller { broker, gate } = caller;
+    // A queue that cannot be read must not keep an operator from freeing the disk.
+    let may_count = gate.may(Need::on(Action::FetchMetadata, name));
+    let jobs = if may_count { stream_jobs::count(caller, name).await.ok() } else { None };
     let trim = TrimStream { name: name.to_owned(), partition: None, before: LogPosition::End };
     let moves = gate.change(trim, |it| broker.admin().trim_stream(it)).await?.map_err(|it| refused(name, &it))?;
-    Ok(EmptiedStream { removed: moves.iter().map(|moved| moved.skipped).fold(0, u64::saturating_add) })
+    let removed = moves.iter().map(|moved| moved.skipped).fold(0, u64::saturating_add);
+    Ok(EmptiedStream { removed, unfinished_jobs: jobs.map(|jobs| jobs.total()) })
 }
 
 pub(super) async fn delete(Caller { broker, gate }: &Caller, name: &str) -> Result<(), Refusal> {

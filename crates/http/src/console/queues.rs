@@ -33,11 +33,16 @@ pub(super) async fn move_queue(call: &Call<'_>, request: MoveRequest) -> Result<
     let question = caller.ask(Need::on(Action::Subscribe, &request.stream))?;
     let to = request.position()?;
     let moves = broker.queues().plan_seek(&question, &queue, &request.stream, &current, to, request.mode()).await?;
-    if request.mode() == SeekMode::Apply {
-        let to = SeekTo::Offsets(SeekTo::offsets_of(&moves));
-        caller.seek_queue(broker, SeekQueue { queue, stream: Some(request.stream), partition: None, to }).await?;
-    }
-    Ok(json!(Moved::of(&moves)))
+    let is_preview = request.mode() == SeekMode::DryRun;
+    let partition = request.partition.map(u32::cast_signed);
+    let seek = SeekQueue { queue, stream: Some(request.stream), partition, to: SeekTo::Position(to) };
+    // The moves count each message after the oldest unfinished one, and most of those may be done.
+    let skipped = if is_preview {
+        broker.queues().count_jobs(&question, &seek).await?.iter().map(|count| count.skipped_by_seek).sum()
+    } else {
+        caller.seek_queue(broker, seek).await?
+    };
+    Ok(json!(Moved::of(&moves).with_skipped(skipped)))
 }
 
 /// A page of the dead letters that wait for a replay.

@@ -113,12 +113,18 @@ pub(crate) fn write_message(
     }
     if let Some(key) = decoded.key {
         json.extend(format!(r#","key_json":{},"key_schema_id":{}"#, key.json, key.schema_id).bytes());
+        if let Some(name) = key.message_type {
+            write_bytes("key_message_type", name.as_bytes(), json);
+        }
     }
     match decoded.value {
         Some(Ok(decoded)) => {
             write_json(decoded.json.as_bytes(), json);
             json.extend_from_slice(br#","schema_id":"#);
             json.extend_from_slice(itoa::Buffer::new().format(decoded.schema_id).as_bytes());
+            if let Some(name) = decoded.message_type {
+                write_bytes("message_type", name.as_bytes(), json);
+            }
         }
         Some(Err(reason)) => {
             write_bytes("value", &record.value, json);

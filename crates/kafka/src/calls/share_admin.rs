@@ -127,7 +127,8 @@ pub(super) async fn alter_offsets(client: &Client, request: alter::Request, _ver
             return Ok(());
         }
         let request = SeekQueue { queue, stream: None, partition: None, to: SeekTo::Offsets(offsets) };
-        Ok(client.caller.seek_queue(client.broker(), request).await?)
+        client.caller.seek_queue(client.broker(), request).await?;
+        Ok(())
     };
     let moved = moving.await;
     let (error_code, error_message) = Failure::fields(&moved);

@@ -10,7 +10,7 @@ use liftbridge_proto::v1::LinkFact;
 use super::LinkCheck;
 use super::findings::{Finding, Verdict};
 use crate::access::{LinkedResources, SourceAccess, SourceSurvey, is_link, is_renamed};
-use crate::facts::fact;
+use crate::facts::{FactKind, fact};
 use crate::group_names::queue_label;
 
 impl LinkCheck<'_> {
@@ -32,7 +32,10 @@ impl LinkCheck<'_> {
             for stream in self.streams.iter().filter(|stream| is_renamed(stream, self.link)) {
                 let stream = stream.name().to_owned();
                 let text = format!("`{stream}` has another name in the source, so its rules are not compared");
-                findings.push(Finding::public(LinkFact { stream, ..fact("rules-not-compared", text) }, Verdict::READY));
+                findings.push(Finding::public(
+                    LinkFact { stream, ..fact(FactKind::RulesNotCompared, text) },
+                    Verdict::READY,
+                ));
             }
         }
         let Some(lists) = &source.lists else {
@@ -63,11 +66,12 @@ impl LinkCheck<'_> {
         // With `--groups`, the operator wants only some of them.
         let mut sources = self.streams.iter().filter_map(|stream| stream.stored.mirrored.as_ref());
         let wants_all = sources.any(|source| source.options.as_ref().is_none_or(|options| options.groups.is_empty()));
-        Finding::new(fact("unknown", text), if wants_all { Verdict::UNKNOWN } else { Verdict::READY })
+        Finding::new(fact(FactKind::Unknown, text), if wants_all { Verdict::UNKNOWN } else { Verdict::READY })
     }
 
     fn mode_finding(&self, source_mode: AccessMode, own_mode: AccessMode, own: &AccessLists) -> Option<Finding> {
-        let finding = |text: &str, verdict| Finding::public(fact("access-mode-differs", text.to_owned()), verdict);
+        let finding =
+            |text: &str, verdict| Finding::public(fact(FactKind::AccessModeDiffers, text.to_owned()), verdict);
         match (source_mode, own_mode) {
             (AccessMode::Enforce, AccessMode::Open | AccessMode::Observe) => {
                 Some(finding("only the source enforces its rules: run `acl mode enforce` here", Verdict::READY))
@@ -100,8 +104,10 @@ impl LinkCheck<'_> {
             }));
             let text = format!("queue `{}`: {reason}. All its rights: {}", queue.name, commands.join(", "));
             let group = queue_label(queue.name.as_str());
-            findings
-                .push(Finding::new(LinkFact { group, ..fact("queue-owner-lacks-right", text) }, Verdict::NOT_READY));
+            findings.push(Finding::new(
+                LinkFact { group, ..fact(FactKind::QueueOwnerLacksRight, text) },
+                Verdict::NOT_READY,
+            ));
         }
         findings
     }
@@ -132,7 +138,7 @@ fn denial_findings(resources: &LinkedResources, wanted: &AccessLists, own: &Acce
     }
     Vec::from_iter(in_the_way.iter().map(|rule| {
         let text = format!("the rule `{rule}` here denies what the source allows: remove it with `acl remove`");
-        Finding::new(fact("rule-denies", text), Verdict::NOT_READY)
+        Finding::new(fact(FactKind::RuleDenies, text), Verdict::NOT_READY)
     }))
 }
 
@@ -151,18 +157,24 @@ fn leave_login_out(missing: &mut AccessLists, login: &Arc<str>, link: &str) -> O
     }
     let text =
         format!("`{login}` is the link's login, and is not set up here: if clients use it, see `links rules {link}`");
-    Some(Finding::new(fact("link-login-missing", text), Verdict::READY))
+    Some(Finding::new(fact(FactKind::LinkLoginMissing, text), Verdict::READY))
 }
 
 fn missing_findings(missing: &AccessLists, link: &str) -> Vec<Finding> {
     let mut facts = Vec::new();
     for rule in &missing.rules {
-        facts.push(fact("rule-missing", format!("the rule `{rule}` is missing: run `links rules {link} --apply`")));
+        facts.push(fact(
+            FactKind::RuleMissing,
+            format!("the rule `{rule}` is missing: run `links rules {link} --apply`"),
+        ));
     }
     for (role, members) in &missing.roles {
         for member in members {
             let command = format!("roles add {} {}", shell_word(role), shell_word(&member.to_string()));
-            facts.push(fact("role-member-missing", format!("`{member}` lacks the role `{role}`: run `{command}`")));
+            facts.push(fact(
+                FactKind::RoleMemberMissing,
+                format!("`{member}` lacks the role `{role}`: run `{command}`"),
+            ));
         }
     }
     for user in &missing.users {
@@ -170,10 +182,11 @@ fn missing_findings(missing: &AccessLists, link: &str) -> Vec<Finding> {
             "the user `{user}` has no password here: run `users export --verifiers` in the source, and give its line \
              to `users add --verifiers -`"
         );
-        facts.push(fact("user-missing", text));
+        facts.push(fact(FactKind::UserMissing, text));
     }
     for (holder, quota) in &missing.quotas {
-        facts.push(fact("quota-missing", format!("a quota is missing: run `{}`", holder.command_to_set(*quota))));
+        facts
+            .push(fact(FactKind::QuotaMissing, format!("a quota is missing: run `{}`", holder.command_to_set(*quota))));
     }
     facts.into_iter().map(|fact| Finding::new(fact, Verdict::NOT_READY)).collect()
 }

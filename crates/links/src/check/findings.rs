@@ -9,7 +9,7 @@ use liftbridge_gate::{Caller, Need};
 use liftbridge_proto::v1::LinkReadiness::{NotReady, Ready, Unknown, Unused};
 use liftbridge_proto::v1::{LinkFact, LinkFinding, LinkReadiness};
 
-use crate::facts::fact;
+use crate::facts::{FactKind, fact};
 
 /// The most findings of one kind that a link shows.
 const FINDINGS_OF_KIND_MAX: usize = 50;
@@ -75,11 +75,11 @@ impl Finding {
     }
 
     pub(super) fn unchecked(parts: &str, cause: impl Display) -> Self {
-        Self::new(fact("unknown", format!("{parts} are unknown: {cause}")), Verdict::UNKNOWN)
+        Self::new(fact(FactKind::Unknown, format!("{parts} are unknown: {cause}")), Verdict::UNKNOWN)
     }
 
     /// One finding that stands for several, so that the shown ones still explain the verdict.
-    fn summary(kind: &str, findings: &[Self], why: &str) -> Option<Self> {
+    fn summary(kind: FactKind, findings: &[Self], why: &str) -> Option<Self> {
         if findings.is_empty() {
             return None;
         }
@@ -113,8 +113,12 @@ pub(super) fn shown_to(caller: &Caller, link: &str, mut findings: Vec<Finding>) 
             shown.push(finding);
         }
     }
-    shown.extend(Finding::summary("more", &surplus, "they are of the same kinds"));
-    shown.extend(Finding::summary("hidden", &hidden, "run the check as a user with `ManageAccess` to see them"));
+    shown.extend(Finding::summary(FactKind::More, &surplus, "they are of the same kinds"));
+    shown.extend(Finding::summary(
+        FactKind::Hidden,
+        &hidden,
+        "run the check as a user with `ManageAccess` to see them",
+    ));
     Vec::from_iter(shown.into_iter().map(|Finding { fact, verdict, .. }| LinkFinding {
         fact: Some(LinkFact { link: link.to_owned(), ..fact }),
         switch: verdict.switch.into(),

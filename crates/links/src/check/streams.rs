@@ -13,32 +13,32 @@ use liftbridge_types::internal_streams::SCHEMAS;
 use super::LinkCheck;
 use super::findings::{Finding, Verdict};
 use crate::Links;
-use crate::facts::fact;
+use crate::facts::{FactKind, fact};
 use crate::failover::plan::{Effect, Plan, Problem, registry_not_mirrored};
+use crate::registry_kind::RegistryKind;
 use crate::reset::SINCE_OF_RESET;
-use crate::state::State;
+use crate::state::{RowKind, State};
 
 /// The default of `links switch --within`.
 const SWITCH_WITHIN_MS: u64 = 120_000;
-/// The value of `schemas.registry` with which a cluster keeps its schemas in `__schemas`.
-const OWN_REGISTRY: &str = "internal";
 
 impl Links {
     /// Whether one of these streams may need the schemas in this cluster's `__schemas`.
     pub(crate) async fn uses_own_registry(&self, streams: &BTreeSet<String>) -> bool {
-        if self.local().schema_registry() != OWN_REGISTRY {
+        if RegistryKind::of(&self.local().schema_registry()) != RegistryKind::Own {
             return false;
         }
         // Any stream may use a subject that is named after a record.
         let subjects = self.local().subjects().await.unwrap_or_default();
-        subjects.iter().any(|subject| stream_of(subject) == subject) || self.local().uses_schemas(streams).await
+        subjects.all.iter().any(|subject| stream_of(subject) == subject) || self.local().uses_schemas(streams).await
     }
 }
 
 impl LinkCheck<'_> {
     /// Streams that were taken over are left out: they are here already.
     pub(super) fn state_findings(&self) -> Vec<Finding> {
-        let rows = self.rows.iter().filter(|row| row.link == self.link.name && row.kind != "source");
+        let rows =
+            self.rows.iter().filter(|row| row.link == self.link.name && RowKind::of(row) != Some(RowKind::Source));
         rows.filter_map(|row| finding_of_row(row, self.terms.lag_max)).collect()
     }
 
@@ -51,7 +51,7 @@ impl LinkCheck<'_> {
         }
         let link = &self.link.name;
         let text = format!("new streams of the source get no mirror here: run `links mirror {link} PATTERN`");
-        Some(Finding::public(fact("no-pattern", text), Verdict::READY))
+        Some(Finding::public(fact(FactKind::NoPattern, text), Verdict::READY))
     }
 
     /// The plan of a switch has the problems of a takeover too, and those that only the source knows.
@@ -63,7 +63,7 @@ impl LinkCheck<'_> {
         let mut plan = self.plan(Kind::SwitchWithinMs(SWITCH_WITHIN_MS)).await;
         if let Err(error) = &plan {
             let text = format!("a switch cannot be planned, see `links status`: {error}");
-            findings.push(Finding::public(fact("switch-not-planned", text), Verdict::NO_SWITCH));
+            findings.push(Finding::public(fact(FactKind::SwitchNotPlanned, text), Verdict::NO_SWITCH));
             plan = self.plan(Kind::Takeover(TakeoverTerms::default())).await;
         }
         match plan {
@@ -87,25 +87,17 @@ impl LinkCheck<'_> {
             let cause = "the source's release does not tell them: upgrade it";
             return Some(Finding::unchecked("the link back, dead letter streams, outputs and schemas", cause));
         };
-        if source.schema_registry.contains("://") && source.schema_registry != self.links.local().schema_registry() {
+        let is_outside = RegistryKind::of(&source.schema_registry) == RegistryKind::Outside;
+        if is_outside && source.schema_registry != self.links.local().schema_registry() {
             let text = "the source uses an outside registry that this cluster does not: compare `schemas.registry`";
-            return Some(Finding::public(fact("other-registry", text), Verdict::READY));
+            return Some(Finding::public(fact(FactKind::OtherRegistry, text), Verdict::READY));
         }
         if !uses_schemas {
-            return None;
+            return self.finding_of_unshared_registry(source);
         }
 
-        if self.links.has_linked_registry() {
-            // However young a missing schema is, no message with it could be decoded. A switch waits for it.
-            let is_behind = |row: &&LinkedStreamStatus| row.lag_messages > 0 || row.state != State::Copying.name();
-            let row =
-                self.rows.iter().find(|row| row.stream == SCHEMAS.name && row.kind == "mirror").filter(is_behind)?;
-            let text = "the mirror of the registry may lack schemas: see `__schemas` in `links status`";
-            let behind = LinkFact { state: row.state.clone(), ..fact("registry-behind", text) };
-            return Some(Finding::public(behind, Verdict::NO_TAKEOVER));
-        }
         if self.links.shares_registry_with(source) {
-            return None;
+            return self.finding_of_mirrored_registry();
         }
         let mut sources = self.streams.iter().flat_map(|stream| stream.sources_in(&self.link.stored.cluster_id));
         let is_ignored = sources.all(|source| source.options.as_ref().is_some_and(|options| options.ignores_schemas));
@@ -113,13 +105,36 @@ impl LinkCheck<'_> {
         let verdict = if is_ignored { Verdict::READY } else { Verdict::NOT_READY };
         Some(Finding::public(registry_not_mirrored(&self.link.name), verdict))
     }
+
+    /// Only its messages could tell whether a stream without a check or a subject of its own uses the registry.
+    fn finding_of_unshared_registry(&self, source: &SourceDescription) -> Option<Finding> {
+        let link = &self.link.name;
+        let text =
+            format!("the source has a registry of its own. If the streams use it, run `links mirror {link} __schemas`");
+        let has_mirrors = self.streams.iter().any(|stream| stream.stored.mirrored.is_some());
+        let is_unshared = has_mirrors && self.links.has_other_registry(source);
+        is_unshared.then(|| Finding::public(fact(FactKind::OtherRegistry, text), Verdict::READY))
+    }
+
+    /// However young a missing schema is, no message with it could be decoded. A switch waits for it.
+    fn finding_of_mirrored_registry(&self) -> Option<Finding> {
+        let row =
+            self.rows.iter().find(|row| row.stream == SCHEMAS.name && RowKind::of(row) == Some(RowKind::Mirror))?;
+        if row.lag_messages == 0 && State::from_name(&row.state) == State::Copying {
+            return None;
+        }
+        let text = "the mirror of the registry may lack schemas: see `__schemas` in `links status`";
+        let count = if row.lag_messages > 0 { Some(row.lag_messages) } else { None };
+        let behind = LinkFact { state: row.state.clone(), count, ..fact(FactKind::RegistryBehind, text) };
+        Some(Finding::public(behind, Verdict::NO_TAKEOVER))
+    }
 }
 
 fn finding_of_row(row: &LinkedStreamStatus, lag_max: Duration) -> Option<Finding> {
     let name = if row.stream.is_empty() { "the link".to_owned() } else { format!("`{}`", row.stream) };
     let lag = Duration::from_millis(row.lag_ms);
     let found = if State::from_name(&row.state) > State::Copying {
-        fact("not-copying", format_args!("{name} is `{}`: {}", row.state, row.detail))
+        fact(FactKind::NotCopying, format_args!("{name} is `{}`: {}", row.state, row.detail))
     } else if lag > lag_max {
         let text = format!(
             "{name} is {} behind, and {} is allowed: see its rate and open transactions in `links status`",
@@ -127,7 +142,7 @@ fn finding_of_row(row: &LinkedStreamStatus, lag_max: Duration) -> Option<Finding
             humantime::format_duration(lag_max)
         );
         let count = if row.is_lag_partial && row.lag_messages == 0 { None } else { Some(row.lag_messages) };
-        LinkFact { lag_ms: Some(row.lag_ms), count, ..fact("lag", text) }
+        LinkFact { lag_ms: Some(row.lag_ms), count, ..fact(FactKind::Lag, text) }
     } else {
         return None;
     };
@@ -138,19 +153,19 @@ fn finding_of_row(row: &LinkedStreamStatus, lag_max: Duration) -> Option<Finding
 /// A switch copies the queue before it finishes. After a takeover, its workers would find none.
 fn finding_of_awaited_queue(group: String) -> Finding {
     let text = format!("`{group}` has no copy here yet: check again in 10 seconds");
-    Finding::new(LinkFact { group, ..fact("queue-not-copied", text) }, Verdict::NO_TAKEOVER)
+    Finding::new(LinkFact { group, ..fact(FactKind::QueueNotCopied, text) }, Verdict::NO_TAKEOVER)
 }
 
 fn finding_of_problem(Problem { fact, effect }: Problem) -> Option<Finding> {
-    let verdict = match (fact.kind.as_str(), effect) {
+    let verdict = match (FactKind::of(&fact), effect) {
         // Other parts of the check have told that.
-        ("not-copying" | "groups-hidden" | "registry-not-mirrored", _) => return None,
-        ("positions-unknown", _) => Verdict::UNKNOWN,
-        ("far-behind", _) => Verdict::NO_SWITCH,
+        (Some(FactKind::NotCopying | FactKind::GroupsHidden | FactKind::RegistryNotMirrored), _) => return None,
+        (Some(FactKind::PositionsUnknown), _) => Verdict::UNKNOWN,
+        (Some(FactKind::FarBehind), _) => Verdict::NO_SWITCH,
         // After a switch, those letters can still be read in the former source. With a lost source they are gone.
-        ("dead-letters-not-mirrored", Effect::Warns) => Verdict::NO_TAKEOVER,
+        (Some(FactKind::DeadLettersNotMirrored), Effect::Warns) => Verdict::NO_TAKEOVER,
         // Members keep a position from being copied. And what a switch refuses to leave behind, a takeover does leave.
-        ("group-has-members", _) | (_, Effect::NeedsForce | Effect::Refuses(LinkRefusal::SourceGone)) => {
+        (Some(FactKind::GroupHasMembers), _) | (_, Effect::NeedsForce | Effect::Refuses(LinkRefusal::SourceGone)) => {
             Verdict::NOT_READY
         }
         (_, Effect::Refuses(_)) => Verdict::NO_SWITCH,

@@ -11,10 +11,11 @@ use prost::Message;
 
 use crate::Links;
 use crate::encryption::no_master_key;
+use crate::registry_kind::RegistryKind;
 use crate::rules::conflicts::ConflictPolicy;
 use crate::rules::{names, roles};
 use crate::rules::{origins, settings};
-use crate::stored::{CopyKind, Stream};
+use crate::stored::{CopyKind, Link, Stream};
 
 const DEFAULT_REPLICAS: u32 = 3;
 /// The most sources that one compacted stream merges.
@@ -81,9 +82,19 @@ fn bad_name(error: impl std::fmt::Display) -> LinkError {
 
 impl Links {
     /// Creates a mirror. Its name must be free.
-    pub(crate) async fn create_mirror(&self, name: &str, matched: MatchedStream<'_>) -> Result<(), LinkError> {
+    pub(crate) async fn create_mirror(
+        &self,
+        link: &Link,
+        name: &str,
+        matched: MatchedStream<'_>,
+    ) -> Result<(), LinkError> {
         let NewMirror { stream, stored } = self.new_mirror(name, matched)?;
-        self.local().commit(LinkCommand::Create { stream, value: stored.encode_to_vec().into() }).await
+        self.create_linked(link, stream, &stored).await
+    }
+
+    async fn create_linked(&self, link: &Link, stream: CreateStream, stored: &StoredStream) -> Result<(), LinkError> {
+        let value = stored.encode_to_vec().into();
+        self.local().commit(LinkCommand::Create { stream, value, link: self.version_of(link) }).await
     }
 
     /// Fails if the stream does not fit this cluster. It changes nothing.
@@ -101,6 +112,7 @@ impl Links {
         };
         self.inherit_first_stream(name, &mut stored, matched.stream);
         self.set_mirror(&mut stream.overrides, &stored);
+        self.mark_ids_of_mirror(matched, &SettingOverrides::default(), &mut stream.overrides);
         Ok(NewMirror { stream, stored })
     }
 
@@ -169,21 +181,21 @@ impl Links {
     }
 
     /// Adds a merge to a stream, which is created if necessary.
-    pub(crate) async fn add_merge(&self, name: &str, matched: MatchedStream<'_>) -> Result<(), LinkError> {
+    pub(crate) async fn add_merge(&self, link: &Link, name: &str, matched: MatchedStream<'_>) -> Result<(), LinkError> {
         if matched.stream.name == SCHEMAS.name {
             return Err(LinkRefusal::NotMergeable.because("a registry cannot be merged"));
         }
-        let stream = self.new_stream(name, matched)?;
+        let mut stream = self.new_stream(name, matched)?;
         if self.stream(name).is_some() {
-            let changed =
-                self.change_stream(name, |own| self.enter_merge(&mut own.stored, &own.agreed.overrides, matched));
-            return changed.await.map(drop);
+            let enter = |own: &mut Stream| self.enter_merge(&mut own.stored, &own.agreed.overrides, matched);
+            return self.change_stream_for(self.version_of(link), name, enter).await.map(drop);
         }
 
         // It is one command, so that no other cluster sees the stream without its lineage.
         let mut stored = matched.new_entry(stream.at.as_nanos());
         self.enter_merge(&mut stored, &stream.overrides, matched)?;
-        self.local().commit(LinkCommand::Create { stream, value: stored.encode_to_vec().into() }).await
+        self.mark_ids_of_merges(link, matched.cluster, &stored, &SettingOverrides::default(), &mut stream.overrides);
+        self.create_linked(link, stream, &stored).await
     }
 
     /// Adds a merge to the entry of a stream with these settings, or gives it new options.
@@ -277,8 +289,9 @@ impl Links {
         let registry = self.local().schema_registry();
         if !is_checked
             || matched.options.ignores_schemas
-            || self.has_linked_registry()
-            || registry.contains("://") && registry == matched.cluster.schema_registry
+            || matched.options.has_same_schema_ids
+            || self.shares_registry_with(matched.cluster)
+            || RegistryKind::of(&registry) == RegistryKind::Outside && registry == matched.cluster.schema_registry
         {
             return Ok(());
         }

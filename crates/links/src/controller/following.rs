@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use liftbridge_broker::LinkError;
-use liftbridge_metadata_raft::{AddPartitions, Command};
 use liftbridge_proto::v1::{LinkPattern, SourceStream, StoredSource};
 use liftbridge_types::internal_streams::SCHEMAS;
 use liftbridge_types::{SettingDefinition, SettingOverrides};
@@ -32,7 +31,12 @@ type Failures = Vec<(String, CopyStatus)>;
 
 impl LinkController {
     pub(super) async fn follow(&self, streams: &[Stream]) -> Failures {
-        let mut failures = self.adopt(streams).await;
+        let mut failures = Failures::new();
+        // It comes first, because a stream with a schema check is refused without it.
+        if let Err(error) = self.adopt_registry().await {
+            failures.push((SCHEMAS.name.to_owned(), error.into()));
+        }
+        failures.extend(self.adopt(streams).await);
         let outcomes = concurrently(streams.iter().map(|own| self.follow_stream(own))).await;
         for (own, outcome) in streams.iter().zip(outcomes) {
             if let Err(status) = outcome {
@@ -43,6 +47,21 @@ impl LinkController {
         let with_severity =
             |status: CopyStatus| if status.state == State::Refused { status.caused_by_user() } else { status };
         failures.into_iter().map(|(name, status)| (name, with_severity(status))).collect()
+    }
+
+    /// Mirrors a registry that did not exist yet when the operator asked for it.
+    async fn adopt_registry(&self) -> Result<(), LinkError> {
+        let Some(options) = self.link.stored.mirrors.iter().find(|it| it.pattern == SCHEMAS.name) else {
+            return Ok(());
+        };
+        let Some(theirs) = self.described(SCHEMAS.name) else { return Ok(()) };
+        // If the registry here is linked or is the same one, only a failover or an operator may change its role.
+        let own = self.links.stream(SCHEMAS.name);
+        if own.is_some_and(|own| own.version > 0 || own.stored.identity == theirs.identity) {
+            return Ok(());
+        }
+        let matched = MatchedStream { cluster: &self.source, stream: theirs, options };
+        self.links.link_stream(&self.link, SCHEMAS.name, matched, CopyKind::Mirror).await
     }
 
     /// Takes the new streams of the source.
@@ -121,13 +140,14 @@ impl LinkController {
     async fn link_all(&self, name: &str, candidates: &[Candidate<'_>]) -> Failures {
         let mut failures = Failures::new();
         for candidate in candidates {
-            // The pattern may be gone. A changed link gets a new controller, but this one ends only a moment later.
+            // A changed link gets a new controller, but this one ends only a moment later. The metadata refuses its
+            // commands, except during an upgrade.
             if !self.links.link(&self.link.name).is_ok_and(|link| link.version == self.link.version) {
                 break;
             }
             let linked = match candidate.kind {
-                CopyKind::Mirror => self.links.create_mirror(name, self.matched(candidate)).await,
-                CopyKind::Merge => self.links.add_merge(name, self.matched(candidate)).await,
+                CopyKind::Mirror => self.links.create_mirror(&self.link, name, self.matched(candidate)).await,
+                CopyKind::Merge => self.links.add_merge(&self.link, name, self.matched(candidate)).await,
             };
             if let Err(error) = linked {
                 failures.push((name.to_owned(), error.into()));
@@ -175,8 +195,8 @@ impl LinkController {
             };
         }
         if source.partitions as usize > agreed.partitions.len() {
-            let command = AddPartitions { name: agreed.name.clone(), partitions: source.partitions };
-            links.local().commit(Command::AddPartitions(command)).await?;
+            // That changes the metadata, so the next round does the rest.
+            return Ok(links.add_partitions(own, source.partitions).await?);
         }
 
         let mut changed = own.clone();
@@ -201,6 +221,7 @@ impl LinkController {
         if own.name() == SCHEMAS.name || before == after {
             changes = SettingOverrides::default();
         }
+        links.mark_ids_of_mirror(matched, &agreed.overrides, &mut changes);
 
         // A later takeover needs a generation above the source's. During a handover the generation stays, because the
         // partitions report their readiness under it.
@@ -212,7 +233,7 @@ impl LinkController {
             links.put_stream(&changed, changes).await?;
         }
 
-        // A former source has had these messages all along, so its registry fits them.
+        // A former source must follow in any case, or the messages of the new one would have no copy.
         if !own.stored.was_source {
             links.check_schemas(&theirs, matched)?;
         }
@@ -241,6 +262,9 @@ impl LinkController {
             Ok::<_, LinkError>(())
         });
         changed.await?;
+        if let Some(now) = self.links.stream(own.name()) {
+            self.follow_registry_of_merge(&now).await?;
+        }
         self.check_unassigned_merges(own)
     }
 
@@ -275,7 +299,7 @@ pub(crate) fn takes_name(patterns: &[LinkPattern], name: &str) -> bool {
 
 /// Why a merge must wait. In each of these cases, the clusters could end up with different values for one key.
 fn obstacle(source: &SourceStream, rule: &str, partitions: u32, is_compacted: bool) -> Option<String> {
-    let keeps_all = rule == ConflictPolicy::All.name();
+    let keeps_all = ConflictPolicy::from_name(rule) == Some(ConflictPolicy::All);
     if !source.conflicts.is_empty() && source.conflicts != rule {
         return Some(format!(
             "`--conflicts` is `{:.16}` there and `{rule}` here: give both the same rule",

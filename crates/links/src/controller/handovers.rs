@@ -110,6 +110,7 @@ impl LinkController {
         let request = roles::request(&stream.stored, stream.name(), other, self.links.broker.cluster_id());
         match self.remote.ask(|server| server.demote(request)).await {
             Ok(_) => Ok(Answer::Agreed),
+            // Silence is no refusal. Ending a handover on it could leave a demoted source without a writer.
             Err(status) if status.state == State::Waiting => Err(status),
             Err(status) => Ok(Answer::Refused(status)),
         }

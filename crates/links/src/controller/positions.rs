@@ -1,5 +1,6 @@
 //! Copies the positions of groups, cursors and queues. This file reads them in both clusters.
 
+mod deleted_queues;
 mod obstacles;
 mod replays;
 mod storing;
@@ -17,6 +18,7 @@ use liftbridge_types::{Offset, PartitionId, StreamId};
 use prost::Message;
 use tokio::time::Instant;
 
+pub(crate) use self::deleted_queues::QueueComparison;
 pub(super) use self::obstacles::LastPositions;
 use self::obstacles::Obstacles;
 use self::replays::ReplaySync;
@@ -80,6 +82,7 @@ struct SourcePositions {
     output_ends: Arc<Ends>,
     /// Why some groups are missing.
     failure: Option<String>,
+    has_hidden_groups: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -189,6 +192,7 @@ impl LinkController {
                 groups: answer.groups.into_iter().filter_map(positions_from_wire).collect(),
                 output_ends: Arc::new(answer.output_ends.into_iter().map(|(name, it)| (name, it.offsets)).collect()),
                 failure: (!answer.failure.is_empty()).then(|| format!("{:.256}", answer.failure)),
+                has_hidden_groups: answer.has_hidden_groups,
             });
             copied.replays.theirs = answer.replays;
             copied.has_states = with_states;

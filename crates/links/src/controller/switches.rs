@@ -190,6 +190,7 @@ impl LinkController {
         let cause = self.positions.obstacle_to_promotion(switch, &mut last);
         self.progress_of(switch).last_positions = Some(last);
         if cause.is_none() {
+            self.remove_deleted_queues(&switch.streams).await?;
             self.decide(switch, Decision::Promote).await?;
         }
         Ok(cause)

@@ -38,6 +38,7 @@ impl Links {
         self.change_if_same_handover(stream, |stored| {
             roles::promote(stored);
             self.begin_origin_at_gaps(stream, stored);
+            // The promotion notes this in the same change, so a controller that crashes cannot forget to skip the ids.
             stored.skips_ids = stream.name() == SCHEMAS.name;
         })
         .await
@@ -69,6 +70,7 @@ impl Links {
                 let id = PartitionId::new(partition)?;
                 let visible_end = kafka_offset(logs.get(&(stream.agreed.id, id))?.visible_end);
                 let gap_start = self.partition_state(stream, id).gaps.last()?.start.cast_signed();
+                // A group before the visible end has messages left to read, and would skip them.
                 (visible_end..gap_start).contains(&offset).then_some((partition, gap_start))
             };
             group.offsets = group.offsets.into_iter().filter_map(moved).collect();

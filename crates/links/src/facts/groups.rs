@@ -2,7 +2,7 @@
 
 use liftbridge_proto::v1::LinkFact;
 
-use super::fact;
+use super::{FactKind, fact};
 use crate::group_names::HIDDEN_OUTPUT;
 
 #[derive(Clone, PartialEq, Eq)]
@@ -36,18 +36,18 @@ impl GroupProblem {
         matches!(self, Self::NotStored { .. } | Self::MemoryFull | Self::LacksJobs | Self::ReplaysBehind)
     }
 
-    fn kind(&self) -> &'static str {
+    fn kind(&self) -> FactKind {
         match self {
-            Self::HasMembers | Self::MembersBehind => "group-has-members",
-            Self::NotStored { .. } => "position-not-stored",
-            Self::OutputBehind { .. } => "position-awaits-output",
-            Self::OutputNotCopied { .. } => "output-not-mirrored",
-            Self::NeedsUpgrade => "queue-needs-upgrade",
-            Self::MemoryFull => "queue-memory-full",
-            Self::NameTaken => "queue-name-taken",
-            Self::LacksJobs => "queue-lacks-jobs",
-            Self::LacksMessages => "group-lacks-messages",
-            Self::ReplaysBehind => "queue-replays-behind",
+            Self::HasMembers | Self::MembersBehind => FactKind::GroupHasMembers,
+            Self::NotStored { .. } => FactKind::PositionNotStored,
+            Self::OutputBehind { .. } => FactKind::PositionAwaitsOutput,
+            Self::OutputNotCopied { .. } => FactKind::OutputNotMirrored,
+            Self::NeedsUpgrade => FactKind::QueueNeedsUpgrade,
+            Self::MemoryFull => FactKind::QueueMemoryFull,
+            Self::NameTaken => FactKind::QueueNameTaken,
+            Self::LacksJobs => FactKind::QueueLacksJobs,
+            Self::LacksMessages => FactKind::GroupLacksMessages,
+            Self::ReplaysBehind => FactKind::QueueReplaysBehind,
         }
     }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use liftbridge_broker::{LinkError, LinkRefusal};
+use liftbridge_broker::{LinkError, LinkRefusal, Positions};
 use liftbridge_proto::v1::failover_terms::Kind;
 use liftbridge_proto::v1::{
     DescribeSourceRequest, FailoverTerms, LinkFact, LinkedStreamStatus, SourceDescription, SourceStream,
@@ -14,8 +14,9 @@ use liftbridge_types::matches_name;
 use super::plan::{LinkedStreams, Plan, SourceAnswers};
 use crate::Links;
 use crate::controller::choosing::{Chooser, Verdict};
-use crate::controller::{MatchedStream, matching_pattern};
-use crate::facts::fact;
+use crate::controller::{MatchedStream, QueueComparison, matching_pattern};
+use crate::facts::{FactKind, fact};
+use crate::group_names::queue_label;
 use crate::rules::switches::is_switching;
 use crate::state::State;
 use crate::stored::{CopyKind, Link, Stream};
@@ -39,20 +40,20 @@ pub(crate) enum Effect {
 }
 
 impl Problem {
-    fn of_stream(stream: &str, kind: &str, effect: Effect, text: impl Display) -> Self {
+    fn of_stream(stream: &str, kind: FactKind, effect: Effect, text: impl Display) -> Self {
         let fact = LinkFact { stream: stream.to_owned(), ..fact(kind, format_args!("`{stream}`: {text}")) };
         Self { fact, effect }
     }
 
     pub(super) fn outputs_unknown(group: String) -> Self {
         let text = format!("`{group}` writes to too many streams for a plan to know them: name them yourself");
-        Self { fact: LinkFact { group, ..fact("outputs-unknown", text) }, effect: Effect::Warns }
+        Self { fact: LinkFact { group, ..fact(FactKind::OutputsUnknown, text) }, effect: Effect::Warns }
     }
 
     pub(super) fn positions_unknown() -> Self {
         let text =
             "Some positions cannot be read here now, so the plan may lack groups and the streams of their results";
-        Self { fact: fact("positions-unknown", text), effect: Effect::Warns }
+        Self { fact: fact(FactKind::PositionsUnknown, text), effect: Effect::Warns }
     }
 }
 
@@ -86,14 +87,37 @@ impl Plan {
 
     pub(super) fn lacks_mirrors(&self) -> bool {
         let mut refusing = self.problems.iter().filter(|it| it.effect == Effect::NeedsForce);
-        refusing.any(|it| matches!(it.fact.kind.as_str(), "not-mirrored" | "dead-letters-not-mirrored"))
+        refusing
+            .any(|it| matches!(FactKind::of(&it.fact), Some(FactKind::NotMirrored | FactKind::DeadLettersNotMirrored)))
     }
 
     /// The labels of the source's queues that have no copy here.
     pub(super) fn uncopied_queues(&self) -> BTreeSet<&String> {
         let facts = self.rows.iter().flat_map(|row| &row.facts);
-        let uncopied = facts.filter(|it| matches!(it.kind.as_str(), "queue-name-taken" | "queue-needs-upgrade"));
+        let uncopied =
+            facts.filter(|it| matches!(FactKind::of(it), Some(FactKind::QueueNameTaken | FactKind::QueueNeedsUpgrade)));
         uncopied.map(|it| &it.group).collect()
+    }
+
+    pub(super) fn check_deleted_queues(
+        &mut self,
+        links: &Links,
+        mirrors: &[&Stream],
+        own: &[Positions],
+        source: &SourceAnswers,
+    ) {
+        if source.has_hidden_groups || !source.positions_failure.is_empty() {
+            return;
+        }
+        let comparison = QueueComparison { link: &source.link.name, mirrors, own, theirs: &source.groups };
+        for queue in comparison.deleted_queues(links) {
+            let group = queue_label(queue.name.as_str());
+            self.facts.retain(|told| FactKind::of(told) != Some(FactKind::GroupMoves) || told.group != group);
+            let text =
+                format!("`{group}` is deleted in the source. A switch deletes its copy here, and a takeover keeps it");
+            let fact = LinkFact { group, ..fact(FactKind::QueueDeleted, text) };
+            self.problems.push(Problem { fact, effect: Effect::Warns });
+        }
     }
 
     /// Checks what holds for all streams of a link.
@@ -106,7 +130,7 @@ impl Plan {
             let text = format!(
                 "A switch needs a link in each direction: see `links status` in `{link}`, or run `links add` there"
             );
-            add(LinkRefusal::NoLink.reason(), Effect::Refuses(LinkRefusal::NoLink), text);
+            add(FactKind::NoLink, Effect::Refuses(LinkRefusal::NoLink), text);
         }
         // With `--groups`, the operator wants only some of them.
         let mut options = mirrors.iter().map(|mirror| mirror.counterpart().and_then(|it| it.options.as_ref()));
@@ -114,7 +138,7 @@ impl Plan {
             let text = format!(
                 "Some positions are not copied: the link's login needs `DescribeConsumerGroups` and `FetchCursor` in `{link}`"
             );
-            add("groups-hidden", Effect::NeedsForce, text);
+            add(FactKind::GroupsHidden, Effect::NeedsForce, text);
         }
         if source.description.time.is_none() || links.local().check_failover_level().is_err() {
             let text = format!(
@@ -122,7 +146,7 @@ impl Plan {
                  transactional jobs and the workers of queues first. Queues may go on in the former source, and its \
                  producers may get an error that they do not retry"
             );
-            add("older-release", Effect::Warns, text);
+            add(FactKind::OlderRelease, Effect::Warns, text);
         }
     }
 
@@ -144,7 +168,7 @@ impl Plan {
             if theirs.is_some_and(|it| has_other_topic_id(links, mirror, it)) {
                 let text =
                     "it has another topic id than its source, so clients with franz-go must restart when they move";
-                self.problems.push(Problem::of_stream(mirror.name(), "other-topic-id", Effect::Warns, text));
+                self.problems.push(Problem::of_stream(mirror.name(), FactKind::OtherTopicId, Effect::Warns, text));
             }
             if let Some(theirs) = theirs {
                 self.source_generations.insert(mirror.name().to_owned(), theirs.generation);
@@ -163,7 +187,7 @@ impl Plan {
                 "the link needs `Subscribe` on it, and must not exclude it"
             };
             let text = format!("the dead letters or retries in it have no mirror here: {remedy}");
-            self.problems.push(Problem::of_stream(name, "dead-letters-not-mirrored", effect, text));
+            self.problems.push(Problem::of_stream(name, FactKind::DeadLettersNotMirrored, effect, text));
         }
     }
 
@@ -185,7 +209,7 @@ impl Plan {
                 || matching_pattern(&link.merges, stream).is_some();
             if !is_here && matches_name(pattern, &name) {
                 let text = "the source has this stream, but it has no mirror here yet: see `links status`";
-                self.problems.push(Problem::of_stream(&name, "not-mirrored", Effect::NeedsForce, text));
+                self.problems.push(Problem::of_stream(&name, FactKind::NotMirrored, Effect::NeedsForce, text));
             }
         }
     }
@@ -198,14 +222,14 @@ impl Plan {
             if mirror.counterpart().is_some_and(|source| source.start_time.is_some()) {
                 let text =
                     "its mirror began with `--start`, so it lacks the source's older messages. No count includes those";
-                self.problems.push(Problem::of_stream(&row.stream, "began-late", Effect::Warns, text));
+                self.problems.push(Problem::of_stream(&row.stream, FactKind::BeganLate, Effect::Warns, text));
             }
             // A takeover tells the state together with its losses.
             if let Some(Kind::SwitchWithinMs(within_ms)) = terms.kind {
                 self.problems.extend(problem_of_state(mirror, row, within_ms));
             }
             for note in &row.facts {
-                let Some(effect) = effect_of_note(&note.kind) else { continue };
+                let Some(effect) = FactKind::of(note).and_then(effect_of_note) else { continue };
                 let fact = LinkFact { text: format!("`{}`: {}", row.stream, note.text), ..note.clone() };
                 self.problems.push(Problem { fact, effect });
             }
@@ -221,7 +245,7 @@ impl Links {
         link: &Link,
         terms: &FailoverTerms,
     ) -> Result<Option<Problem>, LinkError> {
-        if self.has_linked_registry() {
+        if self.has_registry_linked_to(&link.stored.cluster_id) {
             return Ok(None);
         }
         let sources = mirrors.iter().filter_map(|mirror| mirror.counterpart());
@@ -243,15 +267,23 @@ impl Links {
         Ok(Some(Problem { fact: registry_not_mirrored(&link.name), effect }))
     }
 
-    /// Whether the registry of this cluster is a mirror, or has been one.
-    pub(crate) fn has_linked_registry(&self) -> bool {
-        self.stream(SCHEMAS.name).is_some_and(|registry| registry.version > 0)
+    /// Whether the registry here mirrors that of this cluster, or has taken its place in a failover.
+    fn has_registry_linked_to(&self, cluster_id: &str) -> bool {
+        self.stream(SCHEMAS.name).is_some_and(|registry| registry.watched_in(cluster_id).next().is_some())
     }
 
-    /// Whether the source mirrors the registry of this cluster. The request must have named `__schemas`.
+    /// Whether an id means the same schema here as in the source, now and later. A link to the registry of a third
+    /// cluster proves nothing, unless the source has that registry too.
     pub(crate) fn shares_registry_with(&self, source: &SourceDescription) -> bool {
-        let own = self.stream(SCHEMAS.name).map(|registry| registry.stored.identity);
-        source.streams.iter().any(|theirs| Some(theirs.identity) == own)
+        let Some(own) = self.stream(SCHEMAS.name) else { return false };
+        // An older source tells of its registry only if the request has named `__schemas`.
+        let described = source.streams.iter().find(|it| it.name == SCHEMAS.name);
+        let identity = source.registry_identity.or(described.map(|theirs| theirs.identity));
+        let theirs = described.map(|it| &it.source_cluster).filter(|it| !it.is_empty());
+        let counterpart = theirs.unwrap_or(&source.registry_counterpart);
+        // A restored registry has the identity of its original, but both go on to give out ids of their own.
+        let is_kept_equal = *counterpart == self.broker.cluster_id() || own.watched_in(counterpart).next().is_some();
+        identity == Some(own.stored.identity) && is_kept_equal || self.has_registry_linked_to(&source.cluster_id)
     }
 }
 
@@ -260,32 +292,39 @@ pub(crate) fn registry_not_mirrored(link: &str) -> LinkFact {
         "the streams may use the source's registry, which has no mirror here: mirror them with `--ignore-schemas`, \
          or run `links mirror {link} __schemas`"
     );
-    fact("registry-not-mirrored", text)
+    fact(FactKind::RegistryNotMirrored, text)
 }
 
 fn refusal_of(mirror: &Stream, theirs: Option<&SourceStream>) -> Option<Problem> {
-    let refuse = |refusal: LinkRefusal, text| {
-        Some(Problem::of_stream(mirror.name(), refusal.reason(), Effect::Refuses(refusal), text))
-    };
+    let refuse = |kind, refusal, text| Some(Problem::of_stream(mirror.name(), kind, Effect::Refuses(refusal), text));
     let Some(theirs) = theirs else {
         return refuse(
+            FactKind::SourceGone,
             LinkRefusal::SourceGone,
             "its source is gone, was created again, or does not let the link read it: see `links status`",
         );
     };
     if mirror.stored.handover.is_some() && !is_switching(&mirror.stored) {
-        return refuse(LinkRefusal::ChangingWriter, "it is changing its writer already");
+        return refuse(FactKind::ChangingWriter, LinkRefusal::ChangingWriter, "it is changing its writer already");
     }
     // In a chain of mirrors, the first cluster would stay writable beside this one.
     if !theirs.source_cluster.is_empty() && !is_switching(&mirror.stored) {
         let text = "its source is a mirror, too: a switch takes the place of the cluster that is writable";
-        return refuse(LinkRefusal::SourceIsMirror, text);
+        return refuse(FactKind::SourceIsMirror, LinkRefusal::SourceIsMirror, text);
     }
     if !theirs.conflicts.is_empty() {
-        return refuse(LinkRefusal::HasMerge, "the stream has a merge there, so it cannot become a mirror");
+        return refuse(
+            FactKind::HasMerge,
+            LinkRefusal::HasMerge,
+            "the stream has a merge there, so it cannot become a mirror",
+        );
     }
     if theirs.refuses_demotion {
-        return refuse(LinkRefusal::SourceRefused, "the link's login needs `AlterStream` on it in the source");
+        return refuse(
+            FactKind::SourceRefused,
+            LinkRefusal::SourceRefused,
+            "the link's login needs `AlterStream` on it in the source",
+        );
     }
     None
 }
@@ -296,7 +335,7 @@ fn problem_of_state(mirror: &Stream, row: &LinkedStreamStatus, within_ms: u64) -
     let effect = match State::from_name(&row.state) {
         State::Copying if row.lag_messages > 0 && row.lag_ms > within_ms.max(REFUSED_LAG_MS_MIN) => {
             let text = format!("it is {} s behind: let it catch up, or raise `--within`", row.lag_ms / 1000);
-            return Some(Problem::of_stream(&row.stream, "far-behind", Effect::NeedsForce, text));
+            return Some(Problem::of_stream(&row.stream, FactKind::FarBehind, Effect::NeedsForce, text));
         }
         // The source has just said itself whether it is a mirror.
         State::NoWriter => return None,
@@ -308,19 +347,26 @@ fn problem_of_state(mirror: &Stream, row: &LinkedStreamStatus, within_ms: u64) -
         _ => return None,
     };
     let text = format!("it is `{}`: {}", row.state, row.detail);
-    let mut problem = Problem::of_stream(&row.stream, "not-copying", effect, text);
+    let mut problem = Problem::of_stream(&row.stream, FactKind::NotCopying, effect, text);
     problem.fact.state.clone_from(&row.state);
     Some(problem)
 }
 
-fn effect_of_note(kind: &str) -> Option<Effect> {
+fn effect_of_note(kind: FactKind) -> Option<Effect> {
     match kind {
-        "position-not-stored" | "output-not-mirrored" | "queue-needs-upgrade" | "queue-memory-full"
-        | "queue-name-taken" | "queue-lacks-jobs" | "group-lacks-messages" => Some(Effect::NeedsForce),
+        FactKind::PositionNotStored
+        | FactKind::OutputNotMirrored
+        | FactKind::QueueNeedsUpgrade
+        | FactKind::QueueMemoryFull
+        | FactKind::QueueNameTaken
+        | FactKind::QueueLacksJobs
+        | FactKind::GroupLacksMessages => Some(Effect::NeedsForce),
         // A switch waits for these.
-        "group-has-members" | "position-awaits-output" | "queue-replays-behind"
-        // These may be what the operator wants.
-        | "group-has-committed" | "has-strays" => Some(Effect::Warns),
+        FactKind::GroupHasMembers | FactKind::PositionAwaitsOutput | FactKind::QueueReplaysBehind => {
+            Some(Effect::Warns)
+        }
+        // These may be what the operator wants. A position that has fallen behind is a problem of its own.
+        FactKind::GroupHasCommitted | FactKind::HasStrays => Some(Effect::Warns),
         _ => None,
     }
 }

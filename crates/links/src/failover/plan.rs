@@ -11,6 +11,7 @@ use liftbridge_types::matches_name;
 use tokio::time::timeout;
 
 pub(crate) use super::checks::{Effect, Problem, registry_not_mirrored};
+use super::own_positions;
 use crate::Links;
 use crate::controller::choosing::Chooser;
 use crate::facts::Outcome;
@@ -57,9 +58,9 @@ pub(super) struct LinkedStreams {
 pub(super) struct SourceAnswers {
     pub(super) link: Link,
     pub(super) description: SourceDescription,
-    groups: Vec<Positions>,
+    pub(super) groups: Vec<Positions>,
     /// Why some groups are missing. It is empty if none is.
-    positions_failure: String,
+    pub(super) positions_failure: String,
     /// Whether the link lacks the right to see some groups.
     pub(super) has_hidden_groups: bool,
 }
@@ -161,7 +162,8 @@ impl Links {
             Some(Kind::SwitchWithinMs(_)) => self.ask_for_switch(linked).await?,
             _ => None,
         };
-        let readers = self.moving_readers(plan, linked, source.as_ref()).await;
+        let own_groups = self.positions_here(plan, linked).await;
+        let readers = self.moving_readers(plan, linked, &own_groups, source.as_ref());
         let names = linked.streams.iter().map(Stream::name);
         let mut chosen = BTreeSet::from_iter(names.filter(|name| matches_name(pattern, name)).map(str::to_owned));
         if !terms.only_named {
@@ -189,6 +191,8 @@ impl Links {
             }
             plan.check_link(self, &new, &source);
             plan.problems.extend(self.registry_problem(&new, &source.link, terms).await?);
+            plan.problems.extend(own_positions::problems(&new, &own_groups, &source.groups));
+            plan.check_deleted_queues(self, &new, &own_groups, &source);
             plan.check_sources(self, &new, linked, &source, terms);
             plan.check_unmirrored(linked, &source, pattern, &Chooser::new(self, &source.description));
         }
@@ -219,23 +223,30 @@ impl Links {
         }))
     }
 
-    /// The readers that the link copies. The source may have some that are not copied yet.
-    async fn moving_readers(
-        &self,
-        plan: &mut Plan,
-        linked: &LinkedStreams,
-        source: Option<&SourceAnswers>,
-    ) -> Vec<Reader> {
+    /// The positions that can be read here now. The plan notes what they leave unknown.
+    async fn positions_here(&self, plan: &mut Plan, linked: &LinkedStreams) -> Vec<Positions> {
         let names = BTreeSet::from_iter(linked.local_names.values().cloned());
         let found = timeout(LOCAL_TIMEOUT, self.all_positions(&names)).await.ok();
         if found.as_ref().is_none_or(|found| found.failure.is_some()) {
             plan.problems.push(Problem::positions_unknown());
         }
-        let unlisted = found.iter().flat_map(|found| &found.groups).filter(|group| group.outputs == Outputs::Any);
+        let groups = found.map(|found| found.groups).unwrap_or_default();
+        let unlisted = groups.iter().filter(|group| group.outputs == Outputs::Any);
         plan.problems.extend(BTreeSet::from_iter(unlisted.map(label)).into_iter().map(Problem::outputs_unknown));
+        groups
+    }
+
+    /// The readers that the link copies. The source may have some that are not copied yet.
+    fn moving_readers(
+        &self,
+        plan: &mut Plan,
+        linked: &LinkedStreams,
+        own_groups: &[Positions],
+        source: Option<&SourceAnswers>,
+    ) -> Vec<Reader> {
+        let names = BTreeSet::from_iter(linked.local_names.values().cloned());
         let mut readers = self.local_queues(&names);
-        let own = found.iter().flat_map(|found| &found.groups);
-        readers.extend(own.filter_map(|group| Reader::of(group, |name| names.get(name).cloned())));
+        readers.extend(own_groups.iter().filter_map(|group| Reader::of(group, |name| names.get(name).cloned())));
         let mut awaited = Vec::new();
         let queues = readers.iter().filter(|it| it.kind == PositionKind::Queue);
         let own_queues = BTreeSet::from_iter(queues.map(|it| [it.label.clone(), it.stream.clone()]));

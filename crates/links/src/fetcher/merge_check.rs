@@ -46,12 +46,14 @@ impl Fetcher {
             if began.elapsed() > ROUND_TIME_MAX {
                 return Err(too_slow(start));
             }
+            // A failure holds back its whole batch, so that no part of an atomic publish is stored alone.
             let incomplete = |status| IncompleteCheck { passed_to: start, status };
             for record in batch.records() {
                 let record = record.map_err(|error| incomplete(invalid_batch(error)))?;
                 if began.elapsed() > BATCH_TIME_MAX {
                     return Err(too_slow(record.offset));
                 }
+                // An expired message is merged without its value, so a mismatch in it must not stop the partition.
                 if !record.is_expired(now) {
                     let message = Message { key: record.key, value: record.value, headers: record.headers };
                     let verdict = checker.check_copy(&message).await;

@@ -70,6 +70,7 @@ impl Fetcher {
     pub(super) async fn merge(&self, led: &LedPartition, conflicts: ConflictPolicy) -> Result<Infallible, CopyStatus> {
         let source = &self.assignment.source;
         let saved = self.progress();
+        // While there is an obstacle, merging could leave the clusters with different values for one key.
         if !source.obstacle.is_empty() {
             return Err(State::Refused.because(&source.obstacle).caused_by_user());
         }
@@ -270,6 +271,7 @@ impl Merge<'_> {
                     return Err(waiting("an open transaction here has one of the keys"));
                 }
                 let _ = timeout(COMMIT_TIMEOUT, self.led.changed()).await;
+                // The batches before the refused one may be stored, so the next try takes its position from the log.
                 self.after = LastMerged::of(self.led, self.producer).await?.map(|last| last.source_offset);
             }
             self.local_writes.iter_mut().for_each(LocalWrites::end_round);
@@ -286,6 +288,7 @@ impl Merge<'_> {
         if let Some(checker) = fetcher.schema_check()
             && let Err(IncompleteCheck { passed_to, status }) = Box::pin(fetcher.check_merged(checker, batches)).await
         {
+            // The position stops at `passed_to`, so the messages that have not passed come again and none is skipped.
             let offsets = self.next..passed_to;
             let passed: Result<Vec<Batch>, _> = batches.iter().filter_map(|it| it.part(&offsets).transpose()).collect();
             let passed = passed.map_err(invalid_batch)?;
@@ -368,6 +371,7 @@ impl Merge<'_> {
             }
             None
         };
+        // What the source has merged comes from another cluster. Taking it here would repeat it, or make a loop.
         for batch in batches.iter().filter(|batch| !batch.is_merged()) {
             writer.add(batch, start, &mut origin_of).map_err(invalid_batch)?;
         }

@@ -33,6 +33,7 @@ impl Fetcher {
             let round = self.round(first, &mut slot).await?;
             slot = self.wait_until_stored(slot, self.mirror_round(led, &round.pieces, &mut end, &mut strays)).await?;
             if let (FetcherMode::Switch { generation }, Some(last)) = (self.assignment.mode, round.pieces.last()) {
+                // The round is committed by now. A partition that was ready sooner could be promoted without it.
                 self.check_switch(&last.piece, generation).await?;
             }
             let deleted = round.pieces.last().map_or(Offset::ZERO, |last| self.deleted_before(&last.piece));
@@ -80,6 +81,7 @@ impl Fetcher {
 
             // A piece with offsets and no batches says that the source has lost them.
             if batches.is_empty() && next > *end {
+                // The batches before the loss go first, because the log must end where the filling begins.
                 self.store(&mut pending).await?;
                 self.skip_lost(led, *end..next, self.deleted_before(&received.piece)).await?;
             }
@@ -88,6 +90,7 @@ impl Fetcher {
             *end = next;
         }
         self.store(&mut pending).await?;
+        // A stray is hidden only after its copy is committed. Otherwise readers here could get neither.
         self.hide_resent(&resent).await
     }
 
@@ -189,6 +192,7 @@ impl Fetcher {
         // What this mirror would delete anyway is no loss.
         let missed = lost.start.max(deleted)..lost.end;
         if !missed.is_empty() {
+            // This comes first. Once the offsets are filled, no later attempt would notice the loss.
             self.record_missed(&missed).await?;
         }
         let time = mark_before(led, lost.start).await?.map_or(0, |mark| mark.time.saturating_add(1));

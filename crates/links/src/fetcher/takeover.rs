@@ -58,6 +58,7 @@ impl Fetcher {
     ) -> Result<Gap, CopyStatus> {
         let partition = self.assignment.partition;
         self.note_position(end);
+        // If the source still answers, the gap must also cover what it has stored since the last piece.
         self.survey().await;
         let missed = backlogs::missed(&self.progress(), &self.links.partition_state(&self.stream, partition).gaps);
         let loss = Loss::of_partition(&self.stats.lock().backlog(self.links.local().now()), missed);

@@ -10,7 +10,7 @@ use liftbridge_types::internal_streams::SCHEMAS;
 use super::{RemoteStream, RemoteStreams};
 use crate::Links;
 use crate::commands::{CommandResult, Selection};
-use crate::facts::{LinkedNames, Outcome, about_registry};
+use crate::facts::{FactKind, LinkedNames, Outcome, about_registry};
 use crate::rules::roles;
 use crate::stored::{Stream, span};
 
@@ -35,7 +35,11 @@ impl Links {
                 link.name
             );
             let has_had_failover = theirs.generation > 0;
-            return Ok(if has_had_failover { vec![about_registry("other-registry", &text)] } else { Vec::new() });
+            return Ok(if has_had_failover {
+                vec![about_registry(FactKind::OtherRegistry, &text)]
+            } else {
+                Vec::new()
+            });
         }
         self.local().check_failover_level()?;
 
@@ -48,7 +52,7 @@ impl Links {
 
         let names = LinkedNames { stream: SCHEMAS.name, link: &link.name, source_stream: SCHEMAS.name };
         let text = "is read-only. `links reset __schemas` gives the source the schemas that it lacks, and copies it";
-        Ok(vec![Outcome::Rejoined(names).to_fact(), about_registry("registry-needs-reset", text)])
+        Ok(vec![Outcome::Rejoined(names).to_fact(), about_registry(FactKind::RegistryNeedsReset, text)])
     }
 
     /// The writable registry of a linked cluster. Of several, it is that of the cluster whose streams are copied here.

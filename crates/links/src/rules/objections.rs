@@ -12,6 +12,35 @@ pub(crate) fn raise(progress: &mut StoredFeed, state: State) {
     }
 }
 
+/// Notes that the copy waits before offsets that the source has lost.
+pub(crate) fn stop_at_loss(progress: &mut StoredFeed) {
+    // The consent may have come since the caller has looked.
+    if may_pass_loss(progress) {
+        return;
+    }
+    State::Missed.name().clone_into(&mut progress.objection);
+    progress.accepted.clear();
+    progress.is_stopped_at_loss = true;
+}
+
+/// Whether the operator has allowed the copy to pass the loss at which it has stopped.
+pub(crate) fn may_pass_loss(progress: &StoredFeed) -> bool {
+    progress.is_stopped_at_loss && State::from_name(&progress.accepted) == State::Missed
+}
+
+/// Notes that the copy has gone on after a loss. Without a consent, it shows `missed` until an operator accepts that.
+/// A consent covers one loss, so it ends here.
+pub(crate) fn pass_loss(progress: &mut StoredFeed) {
+    progress.objection = if may_pass_loss(progress) { String::new() } else { State::Missed.name().to_owned() };
+    progress.accepted.clear();
+    progress.is_stopped_at_loss = false;
+}
+
+/// Carries out `links accept`.
+pub(crate) fn accept(progress: &mut StoredFeed) {
+    progress.accepted = std::mem::take(&mut progress.objection);
+}
+
 /// Notes that the clocks agree again.
 pub(crate) fn clear_clock(progress: &mut StoredFeed) {
     if progress.objection == State::Clock.name() {
@@ -45,6 +74,17 @@ mod tests {
         assert!(has_parted(&progress));
         clear_parted(&mut progress);
         assert_eq!([progress.objection, progress.accepted], ["missed", ""]);
+    }
+
+    #[test]
+    fn accepting_a_loss_that_was_passed_allows_no_later_one() {
+        let mut progress = StoredFeed::default();
+        pass_loss(&mut progress);
+        accept(&mut progress);
+        assert!(!may_pass_loss(&progress));
+        stop_at_loss(&mut progress);
+        accept(&mut progress);
+        assert!(may_pass_loss(&progress));
     }
 
     #[test]

@@ -6,7 +6,12 @@ use liftbridge_types::{SchemaSettings, SettingDefinition, SettingOverrides, Stre
 /// The settings that a source describes to its mirrors. `encryption` follows by a rule of its own: a link turns it on,
 /// and never off.
 pub(crate) fn exported(applied: &StreamSettings) -> SettingOverrides {
-    SettingOverrides { encryption: Some(applied.encryption), ..applied.for_mirror() }
+    let mut exported = SettingOverrides { encryption: Some(applied.encryption), ..applied.for_mirror() };
+    // A mirror does not follow it, but makes its own list of it.
+    if let Some(listed) = applied.topic_configs.get::<String>(SchemaSettings::OTHER_REGISTRIES) {
+        exported.topic_configs.set(SchemaSettings::OTHER_REGISTRIES, &listed);
+    }
+    exported
 }
 
 /// The change that makes the `current` settings follow the source's. `source_name` is the name in the source, if that

@@ -106,6 +106,7 @@ impl Links {
         let Some(CopyRequest { cluster_id, compresses, caller_cluster_id, .. }) = requests.try_next().await? else {
             return Ok(());
         };
+        // The address may lead to another cluster by now, whose streams must not be taken for the source's.
         if cluster_id != self.broker.cluster_id() {
             return Err(Status::failed_precondition(wrong_cluster(&self.broker.cluster_id()).detail));
         }
@@ -205,6 +206,7 @@ impl Sender {
     /// Returns the slot when it has ended.
     async fn serve(self: Arc<Self>, admitted: AdmittedPartition) -> u64 {
         let AdmittedPartition { want, allowed, .. } = &admitted;
+        // A copy can run for months, so a right that is taken away has to end it.
         let revoked = self.caller.until_refused(&Need::on(Action::Subscribe, &want.stream));
         let stop = tokio::select! {
             biased;
@@ -288,6 +290,7 @@ impl Sender {
         };
         match self.links.broker.reading().led(allowed, &want.stream, want.partition.cast_signed()) {
             _ if agreed.paused && !agreed.paused_itself => Err(State::Refused.because(PAUSED_IN_SOURCE).into()),
+            // Until a new leader has caught up, its readable end may lie before messages that are committed.
             Ok(led) if led.id().0 == stream.agreed.id && led.has_caught_up() => Ok((stream, led)),
             Ok(_) | Err(NotLed::NotFound | NotLed::NotLeader) => {
                 let mut stop = CopyStop::from(waiting("the partition has no leader in the source"));

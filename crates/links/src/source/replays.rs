@@ -40,6 +40,7 @@ impl Links {
             queued.extend(queue.streams.keys().map(ToString::to_string).filter(|name| streams.contains(name)));
             letter_streams.extend(self.stream(letters.name.as_str()).map(|stream| (stream.agreed.id, stream)));
         }
+        // The ends are read after the replays, so they include each message that those have published.
         let ends = self.message_ends(&queued).await;
         let mirrors = Vec::from_iter(letter_streams.values().filter(|stream| stream.stored.mirrored.is_some()));
         let in_step = self.in_sync_partitions(mirrors, SyncMode::Periodic).await;

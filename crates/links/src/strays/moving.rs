@@ -99,6 +99,7 @@ impl Links {
             let mut found = self.local().fetch(fetch).await.map_err(LinkError::unavailable)?;
             let next = found.next.get().min(range.end);
             if next > range.start {
+                // A read can go past the range. What follows it is no stray, and would be published a second time.
                 found.records.retain(|record| (range.start..next).contains(&record.offset.get()));
                 let removed = range.start..found.start.get().clamp(range.start, next);
                 return Ok(Strays { partition, records: found.records, removed, is_damaged: found.is_damaged, next });
@@ -121,6 +122,7 @@ impl Links {
             let authorize = |request| Ok(Authorized::internal(request));
             return self.store_strays(stream.name(), partition, &id_prefix, records, authorize).await;
         };
+        let records = Vec::from_iter(records.iter().map(|stray| self.local().marked_for_source(stream.name(), stray)));
         let link = self.link_to_source(source)?;
         let batches = records.iter().map(|it| Ok(Batch::of_record(it, 0).map_err(invalid)?.bytes().clone()));
         let request = ReturnStraysRequest {

@@ -98,6 +98,7 @@ impl Links {
         authorize: impl Fn(Publish) -> Result<Authorized<Publish>, LinkError>,
     ) -> Result<(), LinkError> {
         let now = self.local().now();
+        // A new log counts delays and times to live anew, so each stray keeps only what is left of them.
         let records = Vec::from_iter(records.into_iter().filter_map(|record| record.to_store_anew(now)));
         let messages = records.iter().map(|record| message_of(id_prefix, record.clone())).collect();
         let offsets = self.local().publish_for(stream, partition, messages, &authorize).await?;

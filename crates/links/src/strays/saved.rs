@@ -13,7 +13,7 @@ use super::moving::{Destination, id_prefix};
 use super::{StrayAction, StrayCommand, add_fate, invalid, left};
 use crate::Links;
 use crate::commands::{CommandResult, Selection};
-use crate::facts::{StrayFate, fact};
+use crate::facts::{FactKind, StrayFate, fact};
 use crate::stored::Stream;
 
 const SUFFIX: &str = "strays";
@@ -29,7 +29,7 @@ impl Links {
     /// Moves the strays to `NAME.strays`. Says how many wait there, and which could not be read.
     pub(crate) async fn save_strays(&self, stream: &Stream) -> CommandResult {
         let mut facts = self.move_strays(stream, Destination::SideStream).await?;
-        facts.retain(|it| it.kind != "strays-published");
+        facts.retain(|it| FactKind::of(it) != Some(FactKind::StraysPublished));
         // A client repeats a reset that has failed in passing. The operator must hear of what the first try has saved.
         let count = self.saved_count(stream).await;
         if count != Some(0) {
@@ -39,7 +39,7 @@ impl Links {
                 "{name}  {amount} strays are saved. Decide with `links strays {name}.{SUFFIX} --publish` or \
                  `--discard`"
             );
-            facts.push(LinkFact { stream: name.to_owned(), count, ..fact("strays-saved", text) });
+            facts.push(LinkFact { stream: name.to_owned(), count, ..fact(FactKind::StraysSaved, text) });
         }
         Ok(facts)
     }
@@ -104,6 +104,7 @@ impl Links {
                     for (partition, records) in by_partition(original, strays.records)? {
                         self.send_strays(original, partition, records).await?;
                     }
+                    // This may be their only copy, so they are removed only after the source has committed them.
                     self.remove_saved(saved, strays.next).await?;
                     rest.start = strays.next;
                 }

@@ -13,7 +13,7 @@ use liftbridge_types::internal_streams::SCHEMAS;
 use super::{invalid, left};
 use crate::Links;
 use crate::commands::{CommandResult, Selection};
-use crate::facts::about_registry;
+use crate::facts::{FactKind, about_registry};
 use crate::stored::Stream;
 
 /// The most versions of one request, and its most bytes unless it has only one.
@@ -31,7 +31,7 @@ impl Links {
             Ok(mut facts) => {
                 if !facts.is_empty() {
                     let text = "follows its source again after `links reset __schemas`";
-                    facts.push(about_registry("registry-needs-reset", text));
+                    facts.push(about_registry(FactKind::RegistryNeedsReset, text));
                 }
                 return Ok(facts);
             }
@@ -39,6 +39,7 @@ impl Links {
         };
 
         let names = BTreeSet::from_iter(streams.iter().map(|stream| stream.name().to_owned()));
+        // Without their schemas, the source's readers could not decode the messages, or would use other ones.
         if names.contains(SCHEMAS.name) || selection == Selection::Pattern && self.uses_own_registry(&names).await {
             return Err(error
                 .about_stream(SCHEMAS.name)
@@ -46,7 +47,7 @@ impl Links {
         }
         let count = self.stray_ranges(&schemas).iter().map(|range| range.end - range.start).sum();
         if count == 0 {
-            return Ok(vec![about_registry("strays-left", &error.to_string())]);
+            return Ok(vec![about_registry(FactKind::StraysLeft, &error.to_string())]);
         }
         Ok(vec![left(SCHEMAS.name, count, format_args!("they cannot be published now ({error})"))])
     }
@@ -87,11 +88,11 @@ impl Links {
         }
         for entry in versions {
             let text = format!("the source has schema {} in `{}`", entry.schema.id, entry.at.subject);
-            facts.push(about_registry("stray-schema-published", &text));
+            facts.push(about_registry(FactKind::StraySchemaPublished, &text));
         }
         for change in staying {
             let text = format!("not published: {change}. Repeat that change in the source if you need it");
-            facts.push(about_registry("stray-schema-change-dropped", &text));
+            facts.push(about_registry(FactKind::StraySchemaChangeDropped, &text));
         }
         Ok(facts)
     }

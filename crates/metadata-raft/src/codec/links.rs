@@ -10,7 +10,7 @@ use prost::Message;
 
 use super::command::{decode_create, encode_create, stream_name};
 use super::{DecodeError, overrides};
-use crate::command::{ChangeLinked, Command, LinkCommand};
+use crate::command::{ChangeLinked, Command, LinkCommand, LinkVersion};
 use crate::state::{LinkEntry, Linked, LinkedPartition, Links};
 
 /// Settings as bytes.
@@ -33,6 +33,14 @@ fn encode_entry(name: &str, LinkEntry { version, value }: &LinkEntry) -> v1::Lin
 /// A copy, because a slice would keep its whole snapshot in memory.
 fn decode_entry(wire: &v1::LinkEntryState) -> LinkEntry {
     LinkEntry { version: wire.version, value: Bytes::copy_from_slice(&wire.value) }
+}
+
+fn encode_version(LinkVersion { name, version }: LinkVersion) -> v1::LinkEntryState {
+    v1::LinkEntryState { name, version, ..Default::default() }
+}
+
+fn decode_version(wire: v1::LinkEntryState) -> LinkVersion {
+    LinkVersion { name: wire.name, version: wire.version }
 }
 
 fn encode_ranges(ranges: &[Range<Offset>]) -> Vec<u64> {
@@ -59,15 +67,17 @@ fn decode_partition(wire: &v1::LinkEntryState) -> Result<(PartitionId, LinkedPar
 pub(super) fn encode_command(command: LinkCommand) -> Wire {
     match command {
         LinkCommand::Put { name, entry } => Wire::PutLink(encode_entry(&name, &entry)),
-        LinkCommand::Create { stream, value } => Wire::CreateLinked(v1::CreateLinkedCommand {
+        LinkCommand::Create { stream, value, link } => Wire::CreateLinked(v1::CreateLinkedCommand {
             stream: Some(encode_create(stream)),
             value,
             replaced_version: None,
+            link: link.map(encode_version),
         }),
         LinkCommand::Replace { stream, entry } => Wire::CreateLinked(v1::CreateLinkedCommand {
             stream: Some(encode_create(stream)),
             value: entry.value,
             replaced_version: Some(entry.version),
+            link: None,
         }),
         LinkCommand::Change(change) => Wire::ChangeLinked(v1::ChangeLinkedCommand {
             name: change.name.to_string(),
@@ -75,6 +85,8 @@ pub(super) fn encode_command(command: LinkCommand) -> Wire {
             entry: change.entry.map(|entry| encode_entry("", &entry)),
             partitions: change.partitions.iter().map(|(id, it)| encode_partition(*id, it)).collect(),
             changes: Some(overrides::encode(&change.changes)),
+            link: change.link.map(encode_version),
+            partition_count: change.partition_count,
         }),
     }
 }
@@ -87,7 +99,7 @@ pub(super) fn decode_creation(wire: v1::CreateLinkedCommand) -> Result<Command, 
     let stream = decode_create(wire.stream.unwrap_or_default())?;
     let command = match wire.replaced_version {
         Some(version) => LinkCommand::Replace { stream, entry: LinkEntry { version, value: wire.value } },
-        None => LinkCommand::Create { stream, value: wire.value },
+        None => LinkCommand::Create { stream, value: wire.value, link: wire.link.map(decode_version) },
     };
     Ok(command.into())
 }
@@ -99,6 +111,8 @@ pub(super) fn decode_change(wire: v1::ChangeLinkedCommand) -> Result<Command, De
         entry: wire.entry.as_ref().map(decode_entry),
         partitions: wire.partitions.iter().map(decode_partition).collect::<Result<_, _>>()?,
         changes: overrides::decode(wire.changes.unwrap_or_default())?,
+        link: wire.link.map(decode_version),
+        partition_count: wire.partition_count,
     }))))
 }
 

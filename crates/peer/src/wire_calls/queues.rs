@@ -8,9 +8,9 @@ use liftbridge_auth::Owner;
 use liftbridge_broker::{Batch, Classified as _};
 use liftbridge_proto::v1::{self, QueueAnswer, QueueStoreAction};
 use liftbridge_queues::{
-    AskProgress, ChangePartition, Delivery, Head, LeaderProgress, OriginalMessage, Page, PartitionChange,
-    PartitionChanged, Progress, QueueError, RangeResult, SettleTickets, Settlement, State, StoreAction, StoreAnswer,
-    StoreCall, StreamPartition, Take, Verdict,
+    AskProgress, ChangePartition, DelayedMessages, Delivery, Head, LeaderProgress, OriginalMessage, Page,
+    PartitionChange, PartitionChanged, Progress, QueueError, RangeResult, SettleTickets, Settlement, State,
+    StoreAction, StoreAnswer, StoreCall, StreamPartition, Take, Verdict,
 };
 use liftbridge_types::{BrokerId, Offset, PartitionId, StreamId, Timestamp};
 
@@ -119,21 +119,25 @@ impl WireCall for AskProgress {
 impl WireCall for ChangePartition {
     wire! { QueueChangeRequest -> QueueAnswer;
         |Self { queue, version, stream_partition, change }| {
+            let keeps_delayed = matches!(change, PartitionChange::Seek(_, DelayedMessages::Keep));
             let (seek, originals) = match change {
-                PartitionChange::Seek(offset) => (Some(offset.get()), Vec::new()),
+                PartitionChange::Seek(offset, _) => (Some(offset.get()), Vec::new()),
                 PartitionChange::Redeliver(originals) => (None, wire_originals(originals)),
             };
             let stream_id = stream_partition.stream.get();
             let partition = stream_partition.partition.get();
-            v1::QueueChangeRequest { queue, version, stream_id, partition, seek, originals }
+            v1::QueueChangeRequest { queue, version, stream_id, partition, seek, originals, keeps_delayed }
         };
         |answer| answer.map_or_else(refused, |changed| QueueAnswer {
             gone: wire_originals(changed.gone),
             ..QueueAnswer::default()
         });
         |_, wire| {
-            let redeliver = || PartitionChange::Redeliver(originals(wire.originals));
-            let change = wire.seek.map(Offset::new).map_or_else(redeliver, PartitionChange::Seek);
+            let delayed = if wire.keeps_delayed { DelayedMessages::Keep } else { DelayedMessages::Skip };
+            let change = match wire.seek {
+                Some(offset) => PartitionChange::Seek(Offset::new(offset), delayed),
+                None => PartitionChange::Redeliver(originals(wire.originals)),
+            };
             let stream_partition = stream_partition(wire.stream_id, wire.partition)?;
             Ok(Self { queue: wire.queue, version: wire.version, stream_partition, change })
         };

@@ -2,8 +2,8 @@
 
 use liftbridge_types::Offset;
 
-use super::ordering::UNKNOWN_KEY;
-use super::{Dispatcher, Receipt};
+use super::{Dispatcher, Receipt, Trouble};
+use crate::calls::DelayedMessages;
 use crate::error::QueueError;
 use crate::progress::Progress;
 use crate::state::{ALL_OFFSETS, PendingRange, Phase, StreamPartition};
@@ -11,11 +11,16 @@ use crate::state::{ALL_OFFSETS, PendingRange, Phase, StreamPartition};
 const MEMORY_IS_FULL: &str = "the memory for queues is full, so no new message is delivered: see `limits.queues.bytes`";
 
 impl Dispatcher {
-    /// Makes all messages before `offset` done, and no others.
+    /// Makes the messages before `offset` done, and all later ones new.
     ///
     /// # Errors
     /// When the queue has workers here, or the partition is not loaded.
-    pub fn seek(&mut self, stream_partition: StreamPartition, offset: Offset) -> Result<Option<Receipt>, QueueError> {
+    pub fn seek(
+        &mut self,
+        stream_partition: StreamPartition,
+        offset: Offset,
+        delayed: DelayedMessages,
+    ) -> Result<Option<Receipt>, QueueError> {
         self.head(stream_partition).ok_or_else(not_loaded)?;
         if !self.workers.is_empty() {
             return Err(QueueError::HasWorkers);
@@ -23,8 +28,8 @@ impl Dispatcher {
 
         // A skipped message that is being dead-lettered still gets its letter. The exception is a partition that cannot
         // be read, because a seek is the operator's way past damage.
-        let trouble = self.partitions.get(&stream_partition).and_then(|partition| partition.trouble.as_deref());
-        let is_stuck = trouble.is_some_and(|trouble| trouble != UNKNOWN_KEY);
+        let trouble = self.partitions.get(&stream_partition).and_then(|partition| partition.trouble.as_ref());
+        let is_stuck = matches!(trouble, Some(Trouble::Unreadable(_)));
         let stays = |pending: &PendingRange| matches!(pending.phase, Phase::DeadLettering { .. }) && !is_stuck;
         let mut passed = self.pending.cut(stream_partition, &(Offset::ZERO..offset), |pending| !stays(pending));
         passed.extend(self.pending.cut(stream_partition, &(offset..Offset::MAX), |_| true));
@@ -32,7 +37,15 @@ impl Dispatcher {
             self.mark_dirty(stream_partition, &pending.offsets);
         }
 
-        self.remove_deferred(stream_partition, &ALL_OFFSETS);
+        let first_removed = match delayed {
+            DelayedMessages::Keep => offset,
+            DelayedMessages::Skip => Offset::ZERO,
+        };
+        self.remove_deferred(stream_partition, &(first_removed..Offset::MAX));
+        for blocked in Vec::from_iter(self.deferred.blocked(stream_partition, Offset::ZERO..first_removed)) {
+            self.deferred.unblock(stream_partition, blocked);
+            self.mark_dirty(stream_partition, &(blocked..blocked.next()));
+        }
         self.forget_settled_failures();
 
         self.note_trouble(stream_partition, None);
@@ -81,6 +94,7 @@ impl Dispatcher {
 
     /// Notes why a partition cannot be read.
     pub fn note_trouble(&mut self, stream_partition: StreamPartition, trouble: Option<String>) {
+        let trouble = trouble.map(Trouble::Unreadable);
         self.partitions.entry(stream_partition).and_modify(|partition| partition.trouble = trouble);
     }
 
@@ -88,7 +102,8 @@ impl Dispatcher {
     pub fn progress(&self) -> Vec<Progress> {
         let mut all = Vec::with_capacity(self.partitions.len());
         for (&stream_partition, partition) in &self.partitions {
-            let mut progress = Progress { trouble: partition.trouble.clone(), ..Progress::of(partition.head) };
+            let trouble = partition.trouble.as_ref().map(Trouble::text);
+            let mut progress = Progress { trouble, ..Progress::of(partition.head) };
             progress.has_unsaved_changes = self.receipt(stream_partition).is_some();
             if progress.trouble.is_none() && self.with_backlog.contains(&stream_partition) {
                 progress.trouble = self.reached_limit(stream_partition);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use liftbridge_types::Offset;
 
 use super::workers::Worker;
-use super::{Dispatcher, StateFormat, WorkerId, millis};
+use super::{Dispatcher, StateFormat, Trouble, WorkerId, millis};
 use crate::deferred::PageId;
 use crate::log_slice::Detail;
 use crate::pending_ranges::RangeKind;
@@ -165,6 +165,10 @@ impl Dispatcher {
 
     /// The offered messages cannot be read now. They stay as they are, and the other ones go first.
     pub fn postpone(&mut self, offer: &Offer, pause: Duration, trouble: Option<String>) {
+        self.postpone_for(offer, pause, trouble.map(Trouble::Unreadable));
+    }
+
+    pub(super) fn postpone_for(&mut self, offer: &Offer, pause: Duration, trouble: Option<Trouble>) {
         let stream_partition = offer.stream_partition;
         let Some(partition) = self.partitions.get_mut(&stream_partition) else { return };
         partition.trouble = trouble;

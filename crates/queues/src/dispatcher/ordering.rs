@@ -9,14 +9,13 @@ use std::time::Duration;
 use liftbridge_types::{Offset, QueueOrder};
 
 use super::workers::Worker;
-use super::{Dispatcher, Offer, OfferKind};
+use super::{Dispatcher, Offer, OfferKind, Trouble};
 use crate::deferred::DelayedMessage;
 use crate::key_locks::KeyLocks;
 use crate::log_slice::{KeyHash, LogSlice};
 use crate::read_ahead::ReadAhead;
 use crate::state::{ALL_OFFSETS, PendingRange, Phase, StreamPartition};
 
-pub(super) const UNKNOWN_KEY: &str = "a running job's message has left the stream, so all keys wait for that job";
 /// How often a partition looks whether the job with an unknown key has ended.
 const UNKNOWN_KEY_PAUSE: Duration = Duration::from_millis(250);
 
@@ -161,7 +160,7 @@ impl Dispatcher {
             .filter_map(|it| it.within(offsets))
             .any(is_unknown);
         if waits {
-            self.postpone(offer, UNKNOWN_KEY_PAUSE, Some(UNKNOWN_KEY.to_owned()));
+            self.postpone_for(offer, UNKNOWN_KEY_PAUSE, Some(Trouble::UnknownKey));
         }
         waits
     }

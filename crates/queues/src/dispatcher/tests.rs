@@ -12,6 +12,7 @@ use std::time::Duration;
 use liftbridge_types::{LeaderEpoch, Offset, PartitionId, QueueSettings, StreamId};
 
 use super::*;
+use crate::calls::DelayedMessages;
 use crate::error::QueueError;
 use crate::log_slice::LogSlice;
 use crate::state::{Reason, StateId};
@@ -349,9 +350,9 @@ fn a_seek_needs_a_queue_without_workers() {
     let mut queue = queue(&[]);
     let worker = queue.worker();
     let delivered = queue.take(worker, 50).unwrap();
-    assert_eq!(queue.seek(stream_partition(0), Offset::new(20)), Err(QueueError::HasWorkers));
+    assert_eq!(queue.seek(stream_partition(0), Offset::new(20), DelayedMessages::Skip), Err(QueueError::HasWorkers));
     queue.leave(worker, LeaveReason::KeepsLocks);
-    queue.seek(stream_partition(0), Offset::new(20)).unwrap();
+    queue.seek(stream_partition(0), Offset::new(20), DelayedMessages::Skip).unwrap();
     let worker = queue.worker();
     assert_eq!(queue.taken(worker, 9), Some((20..29, 1)));
     assert!(!queue.answer(&delivered, Verdict::Ack));

@@ -37,6 +37,7 @@ calls! {
     "ListQueues" list_queues on_list_queues(ListQueuesRequest) -> ListQueuesResponse;
     "DescribeQueue" describe_queue on_describe_queue(QueueRequest) -> DescribedQueue;
     "SeekQueue" seek_queue on_seek_queue(SeekQueueRequest) -> DescribedQueue;
+    "CountJobs" count_jobs on_count_jobs(SeekQueueRequest) -> CountJobsResponse;
     "ListDeadLetters" list_dead_letters on_list_dead_letters(DeadLettersRequest) -> DeadLettersResponse;
     "ReplayDeadLetters" replay_dead_letters on_replay_dead_letters(DeadLettersRequest) -> DeadLettersResponse;
     "DiscardDeadLetters" discard_dead_letters on_discard_dead_letters(DeadLettersRequest) -> DeadLettersResponse;
@@ -48,6 +49,18 @@ fn refused(refusal: impl Into<QueueRefusal>) -> Status {
         // The code for a missing controller is one that only the Go server's clients know.
         QueueRefusal::Queue(QueueError::Metadata(cause)) => status::of(&QueueError::unavailable(cause)),
         QueueRefusal::Queue(error) => status::of(&error),
+    }
+}
+
+fn position_of(to: Option<To>) -> Result<LogPosition, Status> {
+    match to {
+        Some(To::Offset(offset)) => Ok(LogPosition::Offset(Offset::new(offset))),
+        // In this field a number alone is released as a Unix time.
+        Some(To::Start(text)) => match QueueStart::parse(&text) {
+            Some(start) => Ok(start.position_at(SystemTime::now().into())),
+            None => parse_position(&text),
+        },
+        None => Err(status::invalid(&"the request names no position")),
     }
 }
 
@@ -113,21 +126,28 @@ impl ApiService {
 
     async fn on_seek_queue(&self, call: Call<v1::SeekQueueRequest>) -> Result<v1::DescribedQueue, Status> {
         let (caller, v1::SeekQueueRequest { queue, stream, partition, to }) = call.into_parts();
-        let to = SeekTo::Position(match to {
-            Some(To::Offset(offset)) => LogPosition::Offset(Offset::new(offset)),
-            // In this field a number alone is released as a Unix time.
-            Some(To::Start(text)) => match QueueStart::parse(&text) {
-                Some(start) => start.position_at(SystemTime::now().into()),
-                None => parse_position(&text)?,
-            },
-            None => return Err(status::invalid(&"the request names no position")),
-        });
+        let to = SeekTo::Position(position_of(to)?);
         let queue = caller.find_queue(&self.broker, &queue).await.map_err(refused)?;
         let stream = if stream.is_empty() { None } else { Some(stream) };
         let request = SeekQueue { queue: queue.clone(), stream, partition, to };
-        caller.seek_queue(&self.broker, request).await.map_err(refused)?;
+        let skipped_count = caller.seek_queue(&self.broker, request).await.map_err(refused)?;
         // A client that may move a queue may see where it is.
-        self.broker.queues().describe(&Authorized::internal(()), queue).await.map(convert::described).map_err(refused)
+        let described = self.broker.queues().describe(&Authorized::internal(()), queue).await.map_err(refused)?;
+        Ok(v1::DescribedQueue { skipped_jobs: Some(skipped_count), ..convert::described(described) })
+    }
+
+    async fn on_count_jobs(&self, call: Call<v1::SeekQueueRequest>) -> Result<v1::CountJobsResponse, Status> {
+        let (caller, v1::SeekQueueRequest { queue, stream, partition, to }) = call.into_parts();
+        let before = position_of(to)?;
+        let counts = if queue.is_empty() {
+            caller.count_jobs_in(&self.broker, &stream, partition, before).await
+        } else {
+            let queue = caller.find_queue(&self.broker, &queue).await.map_err(refused)?;
+            let stream = if stream.is_empty() { None } else { Some(stream) };
+            caller.count_jobs(&self.broker, &SeekQueue { queue, stream, partition, to: SeekTo::Position(before) }).await
+        };
+        let counts = counts.map_err(refused)?.into_iter().map(|count| convert::unfinished_jobs(&caller, &count));
+        Ok(v1::CountJobsResponse { counts: counts.collect() })
     }
 
     async fn on_list_dead_letters(

@@ -128,7 +128,12 @@ impl ApiService {
             Name::Latest(subject) => SchemaName::Latest(subject),
             Name::Version(at) => SchemaName::Version(SubjectVersion::new(at.subject, at.version)),
         };
-        let found = caller.schema(&self.broker, &name).await.map_err(refused)?;
+        let found = if wire.reports_denial {
+            caller.schema_or_denial(&self.broker, &name).await
+        } else {
+            caller.schema(&self.broker, &name).await
+        };
+        let found = found.map_err(refused)?;
         let version = |at: SubjectVersion| v1::SubjectVersion { subject: at.subject, version: at.version };
         Ok(v1::RegisteredSchema {
             id: found.id,
@@ -228,6 +233,7 @@ fn checked_config((name, value): (String, String)) -> Result<(String, String), S
     let setting = SettingDefinition::stored_as(&name);
     let stored = match setting {
         _ if value.is_empty() && (setting.is_some() || SchemaSettings::has_config(&name)) => value,
+        _ if value.is_empty() && name == SchemaSettings::OTHER_REGISTRIES => value,
         Some(setting) => setting.check_config(&value).map_err(|error| invalid(&error))?,
         None => SchemaSettings::check_config(&name, &value).map(|()| value).map_err(|error| invalid(&error))?,
     };

@@ -1,7 +1,9 @@
 //! What an export tells its user: each file on standard output, the progress and the warnings on standard error.
 
+use std::collections::BTreeSet;
+
 use indicatif::ProgressBar;
-use liftbridge_tables::FinishedFile;
+use liftbridge_tables::{FinishedFile, Renamed};
 use liftbridge_types::readable_size;
 use serde::Serialize;
 
@@ -13,6 +15,8 @@ pub(super) struct Report<'a> {
     pub(super) bar: ProgressBar,
     file_count: u64,
     totals: Counts,
+    /// Each is told once.
+    renamed: BTreeSet<Renamed>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Serialize)]
@@ -32,7 +36,7 @@ struct FileView {
 
 impl<'a> Report<'a> {
     pub(super) fn new(output: &'a mut Output) -> Self {
-        Self { output, bar: ProgressBar::hidden(), file_count: 0, totals: Counts::default() }
+        Self { output, bar: ProgressBar::hidden(), file_count: 0, totals: Counts::default(), renamed: BTreeSet::new() }
     }
 
     pub(super) fn file(&mut self, file: &FinishedFile) -> Result<(), Failure> {
@@ -53,6 +57,11 @@ impl<'a> Report<'a> {
             self.warn(&format!(
                 "some values do not fit the column with their field's name, and are in `{names:.1000}`"
             ));
+        }
+        for renamed in &file.renamed {
+            if self.renamed.insert(renamed.clone()) {
+                self.warn(&text_of(renamed));
+            }
         }
         if file.has_new_columns {
             self.warn("this file has new or wider columns: read the folder by the names of the columns, with `union_by_name` in DuckDB");
@@ -80,5 +89,19 @@ impl<'a> Report<'a> {
         if undecoded_rows > 0 {
             note!("rows that could not be decoded: {undecoded_rows}. See the columns `_value_bytes` and `_error`");
         }
+    }
+}
+
+fn text_of(renamed: &Renamed) -> String {
+    match renamed {
+        Renamed::Moved { field, column } => {
+            format!(
+                "a field was renamed or renumbered, so the values of `{field:.255}` are in the column `{column:.255}`"
+            )
+        }
+        Renamed::Split([one, other]) => format!(
+            "the values of a renamed field may be split between `{one:.255}` and `{other:.255}`: read both. If the \
+             folder is from release 0.1.3, a new one can have them in one column"
+        ),
     }
 }

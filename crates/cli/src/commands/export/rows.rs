@@ -75,7 +75,7 @@ impl<'a> Rows<'a> {
         take: impl FnOnce(&Row<'_>) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         let value = record.value();
-        let encoded = Encoded { key: record.key(), value, headers: record.headers().collect() };
+        let encoded = Encoded { time: record.time, key: record.key(), value, headers: record.headers().collect() };
         let decoded = self.decode(&encoded).await?;
         let type_of = |part, decoded| self.types.get(&TypeName::of(part, decoded)).unwrap_or(&DataType::Json);
         let decoded_key = decoded.key.as_ref().map(|key| (key, type_of(MessagePart::Key, key)));
@@ -98,8 +98,9 @@ impl<'a> Rows<'a> {
         })
     }
 
-    /// Fails while the registry does not answer. Otherwise the message would stay undecoded in its file for good.
+    /// Fails if the schema is out of reach. The message would stay undecoded in its file for good.
     async fn decode(&mut self, message: &Encoded<'_>) -> Result<DecodedMessage, Failure> {
+        self.decoding.check_registry(message).map_err(Failure::IdOfOtherRegistry)?;
         if self.types.len() >= TYPES_MAX {
             self.types.clear();
         }
@@ -114,7 +115,7 @@ impl<'a> Rows<'a> {
         {
             decoded.value = Some(Err(reason));
         }
-        self.decoding.schemas.outage().map_or(Ok(decoded), |error| Err(error.clone().into()))
+        self.decoding.schemas.obstacle().map_or(Ok(decoded), |error| Err(error.clone().into()))
     }
 
     async fn learn_type(&mut self, part: MessagePart, decoded: &Decoded) -> Result<(), String> {

@@ -29,9 +29,14 @@ pub(crate) struct Chosen {
     /// Store an encrypted stream without encryption.
     #[arg(long)]
     unencrypted: bool,
-    /// Copy a stream with a schema check, although its ids mean other schemas here. A merge then skips the check here.
+    /// Copy a stream with a schema check, although its ids mean other schemas here. Its messages are then not decoded
+    /// here, and a merge skips the check.
     #[arg(long)]
     ignore_schemas: bool,
+    /// Decode the messages with this cluster's registry, although the source has another one. Use it if both have the
+    /// same ids, as after `schemas import`, or if the values only look as if they had ids.
+    #[arg(long)]
+    same_schema_ids: bool,
 }
 
 impl Chosen {
@@ -45,6 +50,7 @@ impl Chosen {
         options.stops_at_gap = self.on_gap == "stop";
         options.is_unencrypted = self.unencrypted;
         options.ignores_schemas = self.ignore_schemas;
+        options.has_same_schema_ids = self.same_schema_ids;
         options
     }
 }

@@ -46,6 +46,9 @@ struct QueueView {
     lacks_members: bool,
     partitions: Vec<PartitionView>,
     troubles: Vec<String>,
+    /// Only after a seek.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    skipped_jobs: Option<u64>,
 }
 
 #[derive(Debug, Serialize)]
@@ -112,9 +115,16 @@ pub(super) fn list(queues: &[QueueDefinition], output: &mut Output) -> Result<()
 }
 
 pub(super) fn describe(info: QueueInfo, output: &mut Output) -> Result<(), Failure> {
-    let QueueInfo { definition, members, lacks_members, partitions, troubles, .. } = info;
+    let QueueInfo { definition, members, lacks_members, partitions, troubles, skipped_jobs, .. } = info;
     let partitions = partitions.into_iter().map(PartitionView::of).collect();
-    let view = QueueView { definition: DefinitionView::of(&definition), members, lacks_members, partitions, troubles };
+    let view = QueueView {
+        definition: DefinitionView::of(&definition),
+        members,
+        lacks_members,
+        partitions,
+        troubles,
+        skipped_jobs,
+    };
     output.result(&view, || view.text())
 }
 
@@ -133,7 +143,9 @@ impl QueueView {
             view.trouble.as_ref().map(|trouble| format!("partition {} of `{}`: {trouble}", view.partition, view.stream))
         });
         let troubles = self.troubles.iter().cloned().chain(of_partitions).map(|trouble| line("trouble", &trouble));
-        let head = [line("queue", &self.definition.queue), self.definition.text(), line("members", &members)].concat();
+        let skipped = self.skipped_jobs.map(|count| line("skipped jobs", &count.to_string())).unwrap_or_default();
+        let head = [line("queue", &self.definition.queue), self.definition.text(), line("members", &members), skipped]
+            .concat();
         format!(
             "{head}{}\n{}",
             String::from_iter(troubles),

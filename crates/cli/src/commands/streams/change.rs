@@ -1,7 +1,9 @@
 //! `streams alter`, `streams delete`, `streams pause` and `streams set-readonly`.
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use liftbridge_client::{Client, PartitionId, Partitions, ReplicaChange, SettingDefinition};
+use liftbridge_client::{
+    Client, LogPosition, PartitionId, Partitions, ReplicaChange, SchemaSettings, SettingDefinition,
+};
 use serde::Serialize;
 
 use super::checks::warn_of_refusals;
@@ -10,6 +12,7 @@ use super::settings::SettingArguments;
 use crate::commands::replica_moves::ThrottleArguments;
 use crate::confirmation::TerminalConfirmationArguments;
 use crate::failure::Failure;
+use crate::jobs_at_stake::{JobsAtStake, Scope};
 use crate::output::Output;
 use crate::values;
 
@@ -34,6 +37,10 @@ pub(crate) struct AlterArguments {
     /// earlier ones with the same key.
     #[arg(long, value_name = "NUMBER")]
     partitions: Option<u32>,
+    /// Decode all messages with this cluster's registry, also those that a link has copied from a cluster with another
+    /// one. While that link still copies, give the flag to `links mirror` or `links merge` instead.
+    #[arg(long)]
+    same_schema_ids: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -85,9 +92,18 @@ pub(super) async fn alter(arguments: AlterArguments, client: &Client, output: &m
     for setting in arguments.unset {
         settings.changes.reset(setting);
     }
+    if arguments.same_schema_ids {
+        settings.changes.set.topic_configs.set(SchemaSettings::OTHER_REGISTRIES, "");
+    }
     if settings.changes.is_empty() && arguments.replication_factor.is_none() && arguments.partitions.is_none() {
         return Err(Failure::Usage("name a setting to change, see `streams alter --help`".to_owned()));
     }
+    let jobs = JobsAtStake::new(client);
+    jobs.of_settings(arguments.name.get(), &settings.changes).await;
+    if arguments.partitions.is_some() {
+        jobs.of_new_partitions(arguments.name.get()).await;
+    }
+
     let has_checks = settings.has_checks();
     // First, so that an older server changes nothing.
     if let Some(configs) = settings.take_configs() {
@@ -111,6 +127,7 @@ pub(super) async fn alter(arguments: AlterArguments, client: &Client, output: &m
 
 pub(super) async fn delete(arguments: DeleteArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
     let name = arguments.name.get();
+    JobsAtStake::new(client).of_removal(Scope::of_stream(name), LogPosition::End).await;
     arguments.confirmation.confirm(&format!("delete stream `{name}` and every message in it"))?;
     client.delete_stream(name).await?;
     report(name, "deleted", output)

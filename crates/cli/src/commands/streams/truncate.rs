@@ -8,6 +8,7 @@ use crate::commands::backup;
 use crate::commands::partitions::of_stream;
 use crate::confirmation::ConfirmationArguments;
 use crate::failure::Failure;
+use crate::jobs_at_stake::{JobsAtStake, Scope};
 use crate::output::{Output, note, table};
 use crate::values;
 
@@ -45,6 +46,7 @@ pub(super) async fn run(arguments: TruncateArguments, client: &Client, output: &
         let count = partitions.len();
         return Err(Failure::Usage(format!("stream `{name}` has {count} partitions: name one with --partition")));
     }
+    JobsAtStake::new(client).of_removal(Scope { partition, ..Scope::of_stream(name) }, before).await;
     confirmation.confirm(&format!("remove {} from stream `{name}`", meant(before, partition)))?;
     let rows = match trim_point(before) {
         // The leader's refusal says more, such as the name of an open transaction.

@@ -2,6 +2,7 @@
 
 import { post, queuePath, send } from "./api.js";
 import { address, ask, askForName, button, element, field, note, row, toned } from "./dom.js";
+import { jobsAtStake } from "./jobs_at_stake.js";
 import { move } from "./moves.js";
 import { figure } from "./text.js";
 
@@ -47,11 +48,13 @@ export function create() {
 /** @param {import("./app.js").Visit} visit @param {Queue} queue */
 export function changes(visit, { name, streams, settings, paused, member_count, backlog, open }) {
   const patch = (/** @type {object} */ body) => send("PATCH", queuePath(name), body).then(() => visit.refresh());
+  const unfinished = (/** @type {string} */ consequence) =>
+    streams.map((stream) => jobsAtStake(stream, consequence, (jobs) => jobs.queue === name));
   const change = () => {
     const before = { ...settings, streams: streams.join(", ") };
     const action = (/** @type {Values} */ values) => patch(bodyOf(values, before));
     const loss = note("If you take a stream out, the queue forgets which of its messages are done.", "warn");
-    ask(`Change: ${name}`, "Change", action, fields(before), loss);
+    ask(`Change: ${name}`, "Change", action, fields(before), loss, unfinished("Without the stream, they never run."));
   };
   const verb = paused ? "Resume" : "Pause";
   const effect = note(paused ? "Workers get messages again." : "Workers get no more messages. Retention goes on.");
@@ -60,7 +63,7 @@ export function changes(visit, { name, streams, settings, paused, member_count, 
     const action = () => send("DELETE", queuePath(name)).then(() => (location.hash = address("groups")));
     const loss = `The queue forgets which messages are done. Backlog: ${figure(backlog)}. Open: ${figure(open)}.`;
     const stays = note("The messages and the dead letters stay in their streams.");
-    askForName("Delete", "queue", name, action, note(loss, "warn"), stays);
+    askForName("Delete", "queue", name, action, note(loss, "warn"), unfinished("They never run."), stays);
   };
   const seek = () => move(visit, name, streams, (wish) => post("move-queue", wish, { queue: name }));
   return row(

@@ -2,6 +2,7 @@
 
 import { post, send, streamPath } from "./api.js";
 import { address, ask, askForName, button, choice, element, field, link, note, row, toned } from "./dom.js";
+import { jobsAtStake } from "./jobs_at_stake.js";
 import { count, figure, size } from "./text.js";
 
 /** @typedef {Record<string, string>} Values */
@@ -97,11 +98,13 @@ export function changeSetting(stream, { name, value, readable, own }, changed) {
     send("PATCH", streamPath(stream), { settings: { [name]: values[name] || null } }).then(changed);
   const [input, loss] = [settingInput("New value", name, own ? value : ""), USUAL[name]?.loss];
   const now = note(`It is ${readable} now. Without a value, the server's configuration applies.`);
-  ask(`Change ${name}: ${stream}`, "Change", action, now, input, loss && note(loss, "warn"));
+  const canRemove = name.startsWith("retention-max-") || name === "compact-enabled";
+  const jobs = canRemove && jobsAtStake(stream, "Those whose messages are deleted never run.");
+  ask(`Change ${name}: ${stream}`, "Change", action, now, input, loss && note(loss, "warn"), jobs);
 }
 
 /** @param {Stream} stream */
-function lostMessages({ messages, held_back, bytes, groups, missing }) {
+function lostMessages({ name, messages, held_back, bytes, groups, missing }) {
   const behind = groups.filter((it) => it.lag === null || it.lag > 0);
   const named = behind.slice(0, 5).map((it) => `${it.id} (${figure(it.lag)})`);
   return [
@@ -109,6 +112,7 @@ function lostMessages({ messages, held_back, bytes, groups, missing }) {
     missing.map((line) => note(`There may be more. ${line}`, "warn")),
     behind.length > 0 &&
       note(`Groups that have not read them all: ${named.join(", ")}${behind.length > 5 ? ", …" : "."}`, "warn"),
+    jobsAtStake(name, "They never run."),
   ];
 }
 
@@ -119,14 +123,17 @@ function lostMessages({ messages, held_back, bytes, groups, missing }) {
 export function changes(stream, changed, emptied) {
   const { name, subject, allowed, paused, readonly, copy, replicas, partition_count } = stream;
   const path = streamPath(name);
-  /** @param {string} verb @param {string} text @param {(values: Values) => Promise<unknown>} change @param {unknown} [input] */
+  /** @param {string} verb @param {string} text @param {(values: Values) => Promise<unknown>} change @param {() => unknown} [input] */
   const offer = (verb, text, change, input) => {
     const action = (/** @type {Values} */ values) => change(values).then(changed);
-    return button(verb, () => ask(`${verb}: ${name}`, verb, action, input, note(text)));
+    return button(verb, () => ask(`${verb}: ${name}`, verb, action, input?.(), note(text)));
   };
   /** @param {string} verb @param {string} text @param {string} key @param {number} min @param {number} value */
   const offerNumber = (verb, text, key, min, value) => {
-    const input = field(`Number of ${key}`, key, { type: "number", min, value, required: true });
+    const input = () => [
+      field(`Number of ${key}`, key, { type: "number", min, value, required: true }),
+      key === "partitions" && jobsAtStake(name, "Later jobs of a key can overtake them.", (jobs) => jobs.ordered),
+    ];
     return offer(verb, text, (values) => send("PATCH", path, { [key]: Number(values[key]) }), input);
   };
   const setReadonly = () => send("PATCH", path, { readonly: !readonly });

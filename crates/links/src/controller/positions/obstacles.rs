@@ -61,7 +61,7 @@ impl LastPositions {
 }
 
 impl PositionSync {
-    fn failure(&self) -> Option<String> {
+    pub(super) fn failure(&self) -> Option<String> {
         self.theirs.failure.clone().or_else(|| self.own.failure.clone())
     }
 

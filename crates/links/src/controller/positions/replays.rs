@@ -108,6 +108,7 @@ impl LinkController {
         let queue = self.links.local().state(|state| state.queues().get(&theirs.queue).cloned());
         let queue = queue.ok_or(LinkError::Stale)?;
         let mut shared = BTreeMap::new();
+        // If a letter counted as replayed before its message is here, a takeover would lose the job.
         if round.has_messages_of(theirs) == Some(true) {
             shared = self.shared_letters(&letters, theirs, round.mode).await;
         }
@@ -132,6 +133,7 @@ impl LinkController {
         } else {
             round.targets.get(&theirs.stream)?.name()
         };
+        // In another stream of this name, the same offsets mean other letters.
         self.links.stream(name).filter(|stream| stream.stored.identity == theirs.identity)
     }
 
@@ -155,6 +157,7 @@ impl LinkController {
         let mut shared = BTreeMap::new();
         for (id, _) in letters.agreed.numbered_partitions() {
             let Some(log) = local_log(letters, PositionKind::Queue, &logs, id.get()) else { continue };
+            // The other cluster has never seen the strays, so its replays must not count them as handled.
             let strays = self.links.partition_state(letters, id).stored.strays;
             let strays = strays.iter().map(|span| Offset::new(span.start)..Offset::new(span.end)).collect();
             shared.insert(id, SharedLetters { end: log.end, strays });

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use liftbridge_broker::{LinkError, Outputs, PositionCopy, PositionKind, Positions, is_shared_subscription};
 use liftbridge_metadata_raft::QueueOwner;
 use liftbridge_proto::v1::LinkQuestion;
-use liftbridge_types::{PartitionId, StreamId};
+use liftbridge_types::{PartitionId, SettingDefinition, StreamId, StreamSetting};
 use prost::Message;
 use tokio::time::Instant;
 
@@ -91,6 +91,7 @@ impl LinkController {
             let is_queue = write.positions.kind == PositionKind::Queue;
             if let Some(problem) = write.problem {
                 if is_queue && problem != GroupProblem::MemoryFull {
+                    // The queue may lack the replayed messages now, so their letters have to go on waiting.
                     copied.replays.followed.remove(&write.positions.name);
                 }
                 copied.is_synced = false;
@@ -100,6 +101,9 @@ impl LinkController {
             }
         }
         if queues == Queues::Due {
+            // After a failure, a later round tries again.
+            let followed = self.follow_removed_streams().await;
+            self.positions.is_synced &= followed.is_ok();
             for key in self.copy_replays(&targets, &round.logs, mode).await {
                 round.problems.entry(key).or_insert(GroupProblem::ReplaysBehind);
             }
@@ -124,6 +128,7 @@ impl LinkController {
         let mut output_ends = Ends::new();
         for name in outputs {
             let Some(mirror) = targets.get(&name).filter(|it| it.stored.mirrored.is_some()) else { continue };
+            // A partition that has parted or does not answer counts as empty, so the positions wait for it.
             let ends = mirror.partition_keys().map(|key| logs.get(&key).map_or(0, |log| log.decided_end.get()));
             output_ends.insert(name, ends.collect());
         }
@@ -245,15 +250,7 @@ impl LinkController {
     ) -> Result<Option<PositionCopy>, GroupProblem> {
         let stored = &stream.stored;
         let is_queue = theirs.kind == PositionKind::Queue;
-        let own_positions = if stored.mirrored.is_none() {
-            OwnPositions::AwaitGroup
-        } else if is_queue && stored.stopped_queues.contains(&theirs.name) {
-            OwnPositions::Replace
-        } else if stored.was_source && !stored.own_groups.contains(&label(theirs)) {
-            OwnPositions::FollowMovedGroup
-        } else {
-            OwnPositions::Keep
-        };
+        let own_positions = stream.own_positions_of(theirs);
         if is_queue && stored.mirrored.is_some() {
             // The coordinator of a group protects its own commits. Nothing protects a queue that was not read.
             if let Some(cause) = self.positions.own.failure.clone()
@@ -262,6 +259,7 @@ impl LinkController {
             {
                 return Err(GroupProblem::NotStored { cause });
             }
+            // Another queue of this name has its own open jobs, which the source's positions could skip.
             let is_taken = || self.queue_pair(theirs).is_some_and(|pair| !pair.is_copy());
             if *round.taken_names.entry(theirs.name.clone()).or_insert_with(is_taken) {
                 return Err(GroupProblem::NameTaken);
@@ -273,6 +271,7 @@ impl LinkController {
             let is_behind = theirs.offsets.iter().any(|(partition, offset)| own.offsets.get(partition) < Some(offset));
             return Err(if is_behind { GroupProblem::MembersBehind } else { GroupProblem::HasMembers });
         }
+        // Without these settings, the queue would deliver out of order, or although it is paused.
         if theirs.queue.needs_delays_level() && !self.links.local().has_delays_level() {
             return Err(GroupProblem::NeedsUpgrade);
         }
@@ -331,6 +330,7 @@ impl LinkController {
     }
 
     async fn store_queue(&self, name: &str, queue: &mut QueueWrites<'_>) {
+        // A queue that has got the name since the comparison may be no copy, and must keep its positions.
         let is_same = self.queue_id(name) == queue.compared_id;
         for write in &mut queue.writes {
             if is_same {
@@ -388,6 +388,10 @@ fn with_local_names(mut positions: Positions, targets: &Targets) -> Positions {
 /// Whether the operator has chosen a mirror that lacks the oldest messages of its source.
 fn may_begin_later(stream: &Stream) -> bool {
     let Some(source) = &stream.stored.mirrored else { return false };
-    let mut own_settings = source.options.iter().flat_map(|options| &options.own_settings);
-    source.start_time.is_some() || own_settings.any(|name| name.contains("retention"))
+    let own_names = source.options.iter().flat_map(|options| &options.own_settings);
+    let limits =
+        [StreamSetting::RetentionMaxAge, StreamSetting::RetentionMaxBytes, StreamSetting::RetentionMaxMessages];
+    let mut own_settings = own_names.filter_map(|name| SettingDefinition::named(name).ok());
+    source.start_time.is_some()
+        || own_settings.any(|own| limits.iter().any(|limit| limit.definition().name == own.name))
 }

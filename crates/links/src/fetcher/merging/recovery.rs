@@ -118,6 +118,7 @@ impl<'a> Recovery<'a> {
     /// The request for what the merge has passed before the present plan was made. `None` if all of that is here.
     pub(super) fn backlog(&self) -> Option<CopyWant> {
         let saved = self.fetcher.progress();
+        // Progress under an earlier plan does not count, because that has passed over the origins that are new.
         let is_begun = saved.recovery_of == self.planned_at();
         if is_begun && saved.is_recovered || self.inherited.is_empty() && self.ended.is_empty() {
             return None;

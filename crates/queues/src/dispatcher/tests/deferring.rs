@@ -86,6 +86,32 @@ fn a_delayed_message_comes_at_its_time_and_holds_up_neither_its_key_nor_open_max
     assert_eq!(leader.take_all(), [0]);
 }
 
+/// Offset 0 is delayed, 1 waits for its retry, 2 is blocked by it, 3 is done, and 4 is delayed.
+#[test]
+fn a_seek_skips_what_was_counted_and_can_keep_delayed_messages() {
+    for (delayed, skipped, later) in [(DelayedMessages::Keep, 2, &[0, 4][..]), (DelayedMessages::Skip, 3, &[4])] {
+        let log = |offset: u64| message(offset, offset.is_multiple_of(4).then_some(1000), Some(offset.max(2)));
+        let mut leader = Leader::new(&[("order", "key"), ("retry", "1h")], 5, log);
+        assert_eq!(leader.take_all(), [1, 3]);
+        leader.settle(1, retry());
+        leader.settle(3, Verdict::Ack);
+        leader.save();
+        leader.crash();
+        let state = leader.store.load(head(0, 1), None, IfMissing::Create).unwrap();
+        assert_eq!(crate::Unfinished::among(&state, &span(0..3)).skipped(delayed), skipped);
+
+        leader.crash();
+        leader.queue.leave(leader.worker, LeaveReason::KeepsLocks);
+        leader.queue.seek(stream_partition(0), Offset::new(3), delayed).unwrap();
+        leader.save();
+        leader.crash();
+        leader.worker = leader.queue.worker();
+        assert_eq!(leader.take_all(), [3]);
+        leader.queue.set_wall_time(1000);
+        assert_eq!(leader.take_all(), later);
+    }
+}
+
 #[test]
 fn a_million_delayed_messages_take_less_than_a_byte_each() {
     let log = |offset: u64| message(offset, Some(1 + (offset * 7919 % 1_000_003).cast_signed()), None);

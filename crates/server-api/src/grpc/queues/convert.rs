@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use liftbridge_broker::{
     DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, IfGone, PartitionRoute, Queue, QueuePartition,
-    Record, SettleResult, StoredDeadLetter, TakenMessage, named_streams,
+    Record, SettleResult, StoredDeadLetter, TakenMessage, UnfinishedJobs, named_streams,
 };
+use liftbridge_gate::Caller;
 use liftbridge_proto::{api, v1};
 use liftbridge_queues::{QueueError, RangeResult, Reason, Settlement, StreamPartition, Verdict};
-use liftbridge_types::{Offset, PartitionId, REPLY_HEADER, SUBJECT_HEADER, StreamId, Timestamp};
+use liftbridge_types::{Offset, PartitionId, QueueOrder, REPLY_HEADER, SUBJECT_HEADER, StreamId, Timestamp};
 use tonic::Status;
 
 use crate::grpc::convert::{inclusive, milliseconds};
@@ -110,6 +111,21 @@ pub(super) fn described(described: DescribedQueue) -> v1::DescribedQueue {
         lacks_members: lacks_workers,
         partitions,
         troubles,
+        skipped_jobs: None,
+    }
+}
+
+pub(super) fn unfinished_jobs(caller: &Caller, count: &UnfinishedJobs) -> v1::UnfinishedJobs {
+    let UnfinishedJobs { queue, stream, jobs, skipped_by_seek } = count;
+    v1::UnfinishedJobs {
+        queue: if caller.may_name_queue(queue) { queue.name.to_string() } else { String::new() },
+        stream: stream.to_string(),
+        is_ordered: queue.settings().order == QueueOrder::Key,
+        unread: jobs.unread,
+        pending: jobs.pending,
+        blocked: jobs.blocked,
+        delayed: jobs.delayed,
+        skipped_by_seek: *skipped_by_seek,
     }
 }
 

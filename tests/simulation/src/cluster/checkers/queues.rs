@@ -136,7 +136,7 @@ impl QueuedMessages {
             has_outlasted_leader: false,
         });
         self.check_due(number)?;
-        self.check_not_skipped(position, taken)
+        self.check_not_skipped(number, position, taken)
     }
 
     pub(in crate::cluster) fn on_sent(&mut self, delivered: DeliveredMessage, outcome: Outcome) {

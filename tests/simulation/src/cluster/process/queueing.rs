@@ -112,7 +112,7 @@ impl Client {
         let PartitionKey { stream, partition } = position.partition;
         let to = SeekTo::Offsets([(StreamPartition { stream, partition }, position.offset)].into());
         match self.caller.seek_queue(&self.broker, SeekQueue { queue, stream: None, partition: None, to }).await {
-            Ok(()) => self.say(Said::Queue(QueueTold::SeekConfirmed)),
+            Ok(_) => self.say(Said::Queue(QueueTold::SeekConfirmed)),
             Err(error) => tracing::debug!("the queue is not moved: {error}"),
         }
     }

@@ -4,10 +4,9 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use liftbridge_client::{Job, ReceivedMessage, Settled};
 
-use super::input::{Decoders, NoInput};
+use super::input::{Decoders, Input, NoInput};
 use super::process::{self, Ending};
 use super::{WorkArguments, environment};
 use crate::failure::{Failure, warn};
@@ -97,7 +96,7 @@ impl Runner {
     }
 
     async fn execute(&self, job: &Job) -> Result<Ending, Interruption> {
-        let input = match self.input(job.message()).await {
+        let Input { bytes: input, message_type } = match self.input(job.message()).await {
             Ok(input) => input,
             Err(NoInput::Outage(reason)) => return Err(Interruption::NoSchema(reason)),
             Err(NoInput::Undecodable(reason)) => {
@@ -107,7 +106,7 @@ impl Runner {
         let mut command = Command::new("sh");
         // The message is only ever data, never a part of the command.
         command.args(["-c", &self.arguments.exec]);
-        environment::describe(job, &mut command);
+        environment::describe(job, message_type.as_deref(), &mut command);
         if self.arguments.hide_credentials {
             for name in CREDENTIALS {
                 command.env_remove(name);
@@ -117,7 +116,7 @@ impl Runner {
         ending.map_err(|error| Interruption::NotRun(error.to_string()))
     }
 
-    async fn input(&self, message: &ReceivedMessage) -> Result<Bytes, NoInput> {
+    async fn input(&self, message: &ReceivedMessage) -> Result<Input, NoInput> {
         let Some(decoders) = &self.decoders else { return self.arguments.input.write(message, Default::default()) };
         let deadline = Instant::now() + SCHEMA_TIMEOUT;
         loop {

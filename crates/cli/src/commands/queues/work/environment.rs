@@ -13,13 +13,14 @@ const TEXT_BYTES_MAX: usize = 32 * 1024;
 const HEADERS_BYTES_MAX: usize = 64 * 1024;
 const HEADER_PREFIX: &str = "LIFTBRIDGE_HEADER_";
 
-pub(super) fn describe(job: &Job, command: &mut Command) {
+pub(super) fn describe(job: &Job, message_type: Option<&str>, command: &mut Command) {
     let message = job.message();
     command.env("LIFTBRIDGE_STREAM", &message.stream).env("LIFTBRIDGE_PARTITION", message.partition.to_string());
     command.env("LIFTBRIDGE_OFFSET", message.offset.to_string()).env("LIFTBRIDGE_TRIES", job.tries().to_string());
     set_if_text(command, "LIFTBRIDGE_KEY", message.key.as_deref());
     let id = message_id(message.headers.iter().map(|(name, value)| (name.as_bytes(), &value[..])));
     set_if_text(command, "LIFTBRIDGE_MESSAGE_ID", id.ok().flatten());
+    set_if_text(command, "LIFTBRIDGE_MESSAGE_TYPE", message_type.map(str::as_bytes));
 
     // The worker itself may be the command of another one.
     for (name, _) in std::env::vars_os() {

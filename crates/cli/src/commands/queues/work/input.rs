@@ -25,20 +25,29 @@ pub(super) enum NoInput {
     Outage(String),
 }
 
+/// What a command gets of its message.
+pub(super) struct Input {
+    /// Its standard input.
+    pub(super) bytes: Bytes,
+    /// The full name of a decoded Protobuf message.
+    pub(super) message_type: Option<String>,
+}
+
 impl InputForm {
-    pub(super) fn write(self, message: &ReceivedMessage, decoded: DecodedMessage) -> Result<Bytes, NoInput> {
-        match self {
-            Self::Value => Ok(decoded
-                .value
-                .and_then(Result::ok)
-                .map_or_else(|| message.value.clone(), |decoded| decoded.json.into())),
+    pub(super) fn write(self, message: &ReceivedMessage, decoded: DecodedMessage) -> Result<Input, NoInput> {
+        let message_type = decoded.value.iter().flatten().find_map(|value| value.message_type.clone());
+        let bytes = match self {
+            Self::Value => {
+                decoded.value.and_then(Result::ok).map_or_else(|| message.value.clone(), |it| it.json.into())
+            }
             Self::Json => {
                 let mut view = MessageView::received(message);
                 view.decode(decoded);
                 let json = serde_json::to_string(&view).map_err(|error| NoInput::Undecodable(error.to_string()))?;
-                Ok((json + "\n").into())
+                (json + "\n").into()
             }
-        }
+        };
+        Ok(Input { bytes, message_type })
     }
 }
 
@@ -63,7 +72,7 @@ impl Decoders {
                 .map_err(|error| NoInput::Outage(error.to_string()))?,
         };
         let decoded = decoding.decode_if_encoded(&Encoded::of(message)).await;
-        match (decoding.schemas.outage(), &decoded.value) {
+        match (decoding.schemas.obstacle(), &decoded.value) {
             (Some(_), Some(Err(reason))) => Err(NoInput::Outage(reason.clone())),
             (Some(error), _) => Err(NoInput::Outage(error.to_string())),
             (None, Some(Err(reason))) => Err(NoInput::Undecodable(reason.clone())),

@@ -1,4 +1,5 @@
 //! Rule: after a confirmed seek, no message before its position is delivered, and each later one must end once more.
+//! Delayed messages are exempt, because a move back keeps them.
 //!
 //! A world has one seek, in one partition, after its last replay.
 
@@ -43,9 +44,9 @@ impl QueuedMessages {
         self.seek_near(position).is_some_and(|seek| position < seek.to)
     }
 
-    pub(super) fn check_not_skipped(&self, position: Position, taken: Exchange) -> Verdict {
+    pub(super) fn check_not_skipped(&self, number: u64, position: Position, taken: Exchange) -> Verdict {
         let Some(Seek { to, requests }) = self.seek_near(position) else { return Ok(()) };
-        if position < *to && requests.is_confirmed_before(taken.sent_at) {
+        if position < *to && !self.delayed.contains_key(&number) && requests.is_confirmed_before(taken.sent_at) {
             return Err(format!("{position} is delivered after a seek to {}", to.offset));
         }
         Ok(())

@@ -1,0 +1,120 @@
+//! Counts the unfinished jobs before a position, so that a command can say what it would lose.
+//!
+//! The stored states are enough for that. They lack only deliveries and unconfirmed outcomes, and those jobs count as
+//! unfinished either way.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use liftbridge_auth::Authorized;
+use liftbridge_boxed::boxed;
+use liftbridge_metadata_raft::Queue;
+use liftbridge_queues::{DelayedMessages, Head, QueueError, State, StoreAction, Unfinished};
+use liftbridge_types::{LeaderEpoch, LogPosition, StreamName};
+
+use super::seeking::{AT_ONCE, SeekQueue, SeekTo, Target};
+use super::{named_streams, sources};
+use crate::broker::QueueCalls;
+use crate::read::SeekMode;
+use crate::reports::CommittedOffsets;
+
+/// The unfinished jobs of one queue before a position in one stream.
+#[derive(Clone, Debug)]
+pub struct UnfinishedJobs {
+    /// The queue.
+    pub queue: Arc<Queue>,
+    /// The stream.
+    pub stream: StreamName,
+    /// The jobs.
+    pub jobs: Unfinished,
+    /// How many of them a seek to the position would skip.
+    pub skipped_by_seek: u64,
+}
+
+/// What lies before the target of a request in one partition.
+pub(super) struct PassedJobs {
+    pub(super) target: Target,
+    pub(super) jobs: Unfinished,
+    /// What a seek does with the delayed ones.
+    pub(super) delayed: DelayedMessages,
+}
+
+impl QueueCalls<'_> {
+    /// For each queue of a stream, the seek past the jobs that would go with the messages before a position.
+    pub fn seeks_past(self, stream: &str, partition: Option<i32>, before: LogPosition) -> Vec<SeekQueue> {
+        let mut seeks = Vec::new();
+        for queue in self.all() {
+            if sources(&queue).any(|(name, _)| name == stream) {
+                seeks.push(SeekQueue {
+                    queue,
+                    stream: Some(stream.to_owned()),
+                    partition,
+                    to: SeekTo::Position(before),
+                });
+            } else if named_streams(&queue).any(|name| name == stream) {
+                // Its jobs are reports, and any of them may be about one of those messages.
+                seeks.push(SeekQueue { queue, stream: None, partition: None, to: SeekTo::Position(LogPosition::End) });
+            }
+        }
+        seeks
+    }
+
+    /// Counts the unfinished jobs before the position of a seek, for each stream. It changes nothing.
+    ///
+    /// # Errors
+    /// When the position is wrong, or a state or a log cannot be read now.
+    #[boxed]
+    pub async fn count_jobs(
+        self,
+        _request: &Authorized<()>,
+        seek: &SeekQueue,
+    ) -> Result<Vec<UnfinishedJobs>, QueueError> {
+        let mut counts = BTreeMap::new();
+        for PassedJobs { target, jobs, delayed } in self.passed_jobs(seek, SeekMode::DryRun).await? {
+            let stream = &target.input.stream.name;
+            let count = counts.entry(stream.clone()).or_insert_with(|| UnfinishedJobs {
+                queue: Arc::clone(&seek.queue),
+                stream: stream.clone(),
+                jobs: Unfinished::default(),
+                skipped_by_seek: 0,
+            });
+            count.jobs += jobs;
+            count.skipped_by_seek += jobs.skipped(delayed);
+        }
+        Ok(counts.into_values().collect())
+    }
+
+    #[boxed]
+    pub(super) async fn passed_jobs(self, seek: &SeekQueue, mode: SeekMode) -> Result<Vec<PassedJobs>, QueueError> {
+        let targets = self.targets(seek, mode).await?;
+        let key_of = |target: &Target| (target.input.stream.id, target.input.id.stream_partition.partition);
+        let logs = BTreeMap::from_iter(self.node.ask_committed(targets.iter().map(key_of).collect()).await);
+        let mut counts = Vec::new();
+        for target in targets {
+            let log = logs.get(&key_of(&target)).ok_or_else(|| QueueError::unavailable("a partition has no leader"))?;
+            counts.push(self.passed_in(target, *log, &seek.to));
+        }
+        stream::iter(counts).buffered(AT_ONCE).try_collect().await
+    }
+
+    async fn passed_in(self, target: Target, log: CommittedOffsets, to: &SeekTo) -> Result<PassedJobs, QueueError> {
+        let input = &target.input;
+        let unused = State { head: Head::new(input.id, LeaderEpoch::default(), input.start), pages: Vec::new() };
+        let mut stored = self.ask_store(input.id.queue, StoreAction::Read, vec![unused.clone()]).await?;
+        let state = stored.states.pop().unwrap_or(unused);
+        let next_offset = state.head.next_offset;
+
+        let partition = input.id.stream_partition.partition;
+        let lag_at = |offset| self.node.lag(input.stream.name.as_str(), partition, &log, Some(offset)).unwrap_or(0);
+        let unread = lag_at(next_offset).saturating_sub(lag_at(target.offset));
+        let jobs = Unfinished { unread, ..Unfinished::among(&state, &(log.start..target.offset)) };
+
+        // A move to a recent time leads to the end of an idle stream, and is still a move back. Only an operator who
+        // names the end wants an empty queue.
+        let empties = matches!(to, SeekTo::Position(LogPosition::End));
+        let is_forward = unread > 0;
+        let delayed = if empties || is_forward { DelayedMessages::Skip } else { DelayedMessages::Keep };
+        Ok(PassedJobs { target, jobs, delayed })
+    }
+}

@@ -10,7 +10,7 @@ from contextlib import closing
 import httpx
 import pytest
 from clients import SteadyProducer, code_of, commit, committed, config, consumer, numbered, produce, values
-from confluent_kafka import KafkaException, Producer, TopicPartition
+from confluent_kafka import KafkaException, Producer, ShareConsumer, TopicPartition
 from raw_requests import Connection, batch
 from server import DEADLINE, run, wait_until
 from sites import Proxy, link, status, wait_for_state
@@ -351,3 +351,30 @@ def test_of_two_mirrors_that_switch_at_once_only_one_becomes_writable(pair, star
             pair.us.admin("links", "switch", "orders")
         wait_until(lambda: status(asia)[0]["state"] != "switching", "the end of the switch")
     assert [status(it)[0]["state"] == "writable" for it in [pair.us, asia]] == [True, False]
+
+
+@pytest.mark.parametrize("ack_mode", ["implicit", "explicit"])
+def test_a_share_consumer_with_a_job_in_hand_goes_on_after_a_takeover(pair, ack_mode):
+    pair.eu.admin("queues", "create", "billing", "--streams", "orders")
+    wait_until(lambda: b"billing" in pair.us.admin("queues", "list"), "the copy of the queue")
+    produce(pair.eu, "orders", [b"in hand"])
+    pair.cut_after(1)
+    seen = []
+
+    def poll():
+        for record in worker.poll(0.2):
+            assert not record.error()
+            seen.append(record.value())
+            if ack_mode == "explicit":
+                worker.acknowledge(record)
+        return seen
+
+    with ShareConsumer(config(pair, group_id="billing", share_acknowledgement_mode=ack_mode)) as worker:
+        worker.subscribe(["orders"])
+        # The next poll sends the ack, and by then the address leads to the other cluster.
+        wait_until(poll, "the job")
+        pair.take_over()
+        pair.move_to(pair.us)
+        produce(pair.us, "orders", [b"new"])
+        wait_until(lambda: b"new" in poll(), "the next job")
+    assert seen == [b"in hand", b"in hand", b"new"]

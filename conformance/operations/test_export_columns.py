@@ -181,3 +181,35 @@ def test_the_times_and_decimals_of_debezium_get_typed_columns(stream, folder):
     stream.export(folder)
     meanings = {name: it[2] for name, it in times.items()} | {"amount": Decimal("10.51")}
     assert rows(folder, "after, _rest") == [{"after": meanings, "_rest": None}]
+
+
+def test_a_row_names_its_protobuf_message(stream, folder):
+    schema = 'syntax = "proto3"; message Paid { int64 cents = 1; } message Refunded { int64 cents = 1; }'
+    head = stream.register(schema, "PROTOBUF")
+    stream.publish(head + b"\0\x08\x05", head + b"\2\2\x08\x03")
+    stream.export(folder)
+    assert rows(folder, "_message_type, cents") == [
+        {"_message_type": "Paid", "cents": 5},
+        {"_message_type": "Refunded", "cents": 3},
+    ]
+
+
+def test_a_field_with_an_alias_stays_one_column_in_a_new_and_in_a_growing_folder(stream, folder, tmp_path):
+    stream.publish_avro(record("Order", cents="int"), {"cents": 5})
+    stream.export(folder)
+    renamed = {"type": "record", "name": "Order", "fields": [{"name": "total", "type": "int", "aliases": ["cents"]}]}
+    stream.publish_avro(renamed, {"total": 3})
+    assert "renamed" in stream.export(folder)
+    assert column(folder, "cents") == [5, 3]
+    stream.export(tmp_path / "new")
+    assert column(tmp_path / "new", "cents") == [5, 3]
+
+
+def test_a_rename_counts_although_the_version_with_its_alias_has_no_message(stream, folder):
+    stream.set_compatibility("NONE")
+    stream.publish_avro(record("Order", cents="int"), {"cents": 5})
+    renamed = {"type": "record", "name": "Order", "fields": [{"name": "total", "type": "int", "aliases": ["cents"]}]}
+    stream.register(renamed)
+    stream.publish_avro(record("Order", cents="int", total="int"), {"cents": 100, "total": 3})
+    assert "renamed" in stream.export(folder)
+    assert rows(folder, "cents, cents__2") == [{"cents": 5, "cents__2": None}, {"cents": 3, "cents__2": 100}]

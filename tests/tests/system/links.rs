@@ -8,6 +8,7 @@ mod competing_sources;
 mod dead_letters;
 mod failover;
 mod fitness;
+mod jobs_in_every_state;
 mod losses;
 mod merges;
 mod mirrors;
@@ -16,6 +17,8 @@ mod outputs;
 mod patterns;
 mod proxy;
 mod queues;
+mod random_applications;
+mod registries;
 mod restores;
 mod stray_schemas;
 mod strays;
@@ -24,12 +27,16 @@ use std::fmt::Debug;
 use std::net::SocketAddr;
 
 use futures_util::TryStreamExt as _;
-use liftbridge_client::{AckPolicy, Client, LinkedStream, Outgoing, ReceivedMessage, Start, Stop, Subscribe};
-use liftbridge_tests::admin::admin;
+use liftbridge_client::{
+    AckPolicy, Client, LinkedStream, Outgoing, QueuePartitionInfo, ReceivedMessage, Start, Stop, Subscribe,
+};
+use liftbridge_tests::admin::{Ran, admin};
 use liftbridge_tests::server::{Options, Server, next_check, within};
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use self::proxy::Proxy;
+use crate::http::client::post;
 
 /// A cluster of one server. Other clusters reach it through its proxy.
 struct Site {
@@ -66,8 +73,50 @@ impl Site {
         run(&self.server, line).await
     }
 
+    async fn try_run(&self, line: &str) -> Ran {
+        admin(&self.server, &Vec::from_iter(line.split_whitespace())).await
+    }
+
+    /// Takes jobs over HTTP, and waits up to a second for the first.
+    async fn take(&self, queue: &str, limit: usize) -> Vec<Value> {
+        let path = format!("/v1/queues/{queue}/take?limit={limit}&wait=1");
+        serde_json::from_value(post(&self.server, &path, "").send().await.json(200)["messages"].take()).unwrap()
+    }
+
+    /// Gives a job its outcome, and returns the result.
+    async fn settle(&self, queue: &str, job: &Value, mut outcome: Value) -> Value {
+        outcome["ticket"] = job["ticket"].clone();
+        let answer = post(&self.server, &format!("/v1/queues/{queue}/settle"), json!([outcome]).to_string()).send();
+        answer.await.json(200)["results"][0].take()
+    }
+
+    /// Acks jobs until the queue has none, and returns their values.
+    async fn drain(&self, queue: &str) -> Vec<String> {
+        let mut values = Vec::new();
+        let is_empty = |it: &QueuePartitionInfo| {
+            it.backlog == Some(0) && it.given + it.waiting + it.leaving + it.blocked + it.delayed == 0
+        };
+        let work = async {
+            while !self.client.describe_queue(queue).await.is_ok_and(|it| it.partitions.iter().all(is_empty)) {
+                for job in self.take(queue, 100).await {
+                    values.push(job["value"].as_str().unwrap().to_owned());
+                    self.settle(queue, &job, json!({ "outcome": "ack" })).await;
+                }
+            }
+        };
+        within(&format!("the last job of `{queue}`"), work).await;
+        values
+    }
+
+    /// Registers a schema. `flags` are those of `schemas put`.
+    async fn put_schema(&self, subject: &str, file_name: &str, text: &str, flags: &str) {
+        let file = self.directory.path().join(file_name);
+        std::fs::write(&file, text).unwrap();
+        self.run(&format!("schemas put {subject} {} {flags}", file.display())).await;
+    }
+
     async fn assert_refuses(&self, line: &str, text: &str) {
-        let ran = admin(&self.server, &Vec::from_iter(line.split_whitespace())).await;
+        let ran = self.try_run(line).await;
         assert!(ran.code == 1 && ran.stderr.contains(text), "{line}: {ran:?}");
     }
 

@@ -3,6 +3,7 @@
 mod cluster;
 mod dead_letters;
 mod delays;
+mod jobs_at_stake;
 mod order;
 mod restarts;
 mod retries;

@@ -16,6 +16,8 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::http::client;
+
 const ORDER: &str = r#"{"type": "record", "name": "Order", "fields": [
     {"name": "zip", "type": "string"}, {"name": "count", "type": "int"}]}"#;
 /// Avro's bytes for the zip `a` and the count 3, behind the id 1.
@@ -351,4 +353,43 @@ async fn a_spreadsheets_file_gives_the_rows_of_a_clean_one() {
     assert!(shop.post("/v1/streams/sales/publish/json?extra=drop", r#"{"Sum":1}"#).await.contains("spells it `sum`"));
     assert!(shop.post(path, saved).await.starts_with("HTTP/1.1 200"));
     assert_eq!(shop.rows("sales").await, vec![json!({"sold_at": "2026-04-03T12:00:00Z", "sum": 1234.5}); 2]);
+}
+
+#[tokio::test]
+async fn a_decoded_protobuf_message_names_its_type() {
+    let shop = Shop::empty().await;
+    let events =
+        r#"syntax = "proto3"; package shop; message Paid { int64 cents = 1; } message Refunded { int64 cents = 1; }"#;
+    shop.run(format!("schemas put events-value {}", shop.file("events.proto", events))).await;
+    shop.run("streams create events").await;
+    shop.run("queues create books --streams events").await;
+    let refund = &b"\0\0\0\0\x01\x02\x02\x08\x05"[..];
+    client::post(&shop.server, "/v1/streams/events/publish/raw?ack=all", refund).send().await.json(200);
+
+    let read: Value = serde_json::from_str(&shop.run("subscribe events --decode --format json").await).unwrap();
+    let jobs = client::post(&shop.server, "/v1/queues/books/take?wait=20&values=decoded", "").send().await.json(200);
+    assert_eq!([&read["message_type"], &jobs["messages"][0]["message_type"]], ["shop.Refunded"; 2]);
+}
+
+#[tokio::test]
+async fn an_export_stops_at_a_schema_that_its_user_may_not_read() {
+    let shop = Shop::empty().await;
+    shop.put_bills().await;
+    shop.run("streams create bills --schema-check full").await;
+    shop.run(r#"publish bills {"total":{"cents":4}} --encode --ack all"#).await;
+    let password = shop.file("password", "a-long-password");
+    for user in ["ops", "ada"] {
+        shop.run(format!("users add {user} --new-password-file {password}")).await;
+    }
+    shop.run("acl add ops --allow all --cluster --stream *").await;
+    shop.run("acl add ada --allow read --stream bills").await;
+    shop.run(format!("acl mode enforce --user ops --password-file {password}")).await;
+
+    let folder = shop.directory.path().join("table");
+    let export = format!("export bills --to {} --format json --user ada --password-file {password}", folder.display());
+    let denied = shop.try_run(&export).await;
+    assert!(denied.code != 0 && denied.stdout.is_empty() && denied.stderr.contains("FetchMetadata"), "{denied:?}");
+    shop.run(format!("acl add ada --allow FetchMetadata --stream money --user ops --password-file {password}")).await;
+    let file: Value = serde_json::from_str(&shop.run(export).await).unwrap();
+    assert_eq!([&file["rows"], &file["undecoded_rows"]], [1, 0], "{file}");
 }

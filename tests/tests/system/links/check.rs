@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use liftbridge_client::LinkReadiness;
 use liftbridge_tests::admin::admin;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{Site, mirrored, until};
 
 /// Waits until the facts of the only link are of these kinds, and returns that link.
-async fn until_kinds(site: &Site, kinds: &[&str]) -> Value {
+pub(super) async fn until_kinds(site: &Site, kinds: &[&str]) -> Value {
     let check = async || {
         let ran = admin(&site.server, &["links", "check", "--format", "json"]).await;
         let answer: Value = serde_json::from_str(&ran.stdout).unwrap();
@@ -165,4 +165,52 @@ async fn a_takeover_is_not_ready_before_a_new_queue_is_copied() {
         until(async || us.client.links().check(None, None).await.unwrap(), |check| check.is_ready).await;
         assert!(us.run("queues list").await.contains(queue));
     }
+}
+
+#[tokio::test]
+async fn a_queue_that_has_worked_in_the_standby_fails_the_check_with_its_distance() {
+    let (eu, us) = mirrored("").await;
+    eu.link("us", &us).await;
+    eu.run("queues create billing --streams orders").await;
+    eu.publish("orders", "a b c d").await;
+    us.until_output("queues list", "billing").await;
+    let job = until(async || us.take("billing", 1).await.pop(), Option::is_some).await.unwrap();
+    us.settle("billing", &job, json!({ "outcome": "ack" })).await;
+    eu.drain("billing").await;
+
+    let link = until_kinds(&us, &["group-has-committed", "position-behind"]).await;
+    assert_eq!([&link["switch"], &link["takeover"]], ["not-ready"; 2]);
+    let behind = link["facts"].as_array().unwrap().iter().find(|fact| fact["kind"] == "position-behind").unwrap();
+    assert_eq!(behind["count"], 3);
+    us.assert_refuses("links switch orders", "would repeat 3 messages").await;
+
+    us.run("queues delete billing --yes").await;
+    until_kinds(&us, &[]).await;
+    us.run("links switch orders").await;
+    assert_eq!(us.drain("billing").await, [""; 0]);
+}
+
+#[tokio::test]
+async fn a_queue_that_the_source_has_deleted_does_not_return_with_a_switch() {
+    let (eu, us) = mirrored("").await;
+    eu.link("us", &us).await;
+    // The registry switches too, and has no positions.
+    eu.put_schema("orders-value", "order.avsc", r#""string""#, "").await;
+    us.run("links mirror eu __schemas").await;
+    for queue in ["billing", "mail"] {
+        eu.run(&format!("queues create {queue} --streams orders")).await;
+        us.until_output("queues list", queue).await;
+    }
+    us.run("queues create local --streams orders --dead-letter drop").await;
+    let names =
+        async |site: &Site| Vec::from_iter(site.client.list_queues().await.unwrap().into_iter().map(|it| it.name));
+
+    eu.run("queues delete mail --yes").await;
+    assert_eq!(until_kinds(&us, &["queue-deleted"]).await["switch"], "ready");
+    us.run("links switch orders").await;
+    assert_eq!(names(&us).await, ["billing", "local"]);
+
+    us.run("queues delete billing --yes").await;
+    eu.run("links switch orders").await;
+    assert_eq!(names(&eu).await, ["local"]);
 }

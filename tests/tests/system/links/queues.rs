@@ -238,3 +238,72 @@ async fn a_queue_that_was_created_in_both_clusters_gets_the_positions() {
     us.run("links switch orders").await;
     us.finish("open").await;
 }
+
+#[tokio::test]
+async fn the_ticket_of_a_job_from_before_a_failover_is_over_and_the_job_runs_again() {
+    let (eu, us) = mirrored("").await;
+    // The queue and its stream get other ids in the mirror.
+    eu.run("streams create other").await;
+    eu.run("queues create billing --streams orders").await;
+    eu.publish("orders", "job").await;
+    us.until_values("orders", "job").await;
+    us.until_output("queues list", "billing").await;
+    let job = until(async || eu.take("billing", 1).await.pop(), Option::is_some).await.unwrap();
+    eu.proxy.cut(true);
+    us.run("links takeover orders --yes").await;
+    assert_eq!(us.settle("billing", &job, serde_json::json!({ "outcome": "ack" })).await, "over");
+    assert_eq!(us.drain("billing").await, ["job"]);
+}
+
+#[tokio::test]
+async fn a_delayed_stray_keeps_its_due_time() {
+    let (eu, us) = mirrored("--retention-max-age 1000h").await;
+    eu.proxy.cut(true);
+    eu.publish_delayed("stray", MONTH).await;
+    let due_time = |message: &liftbridge_client::ReceivedMessage| {
+        let header = |name: &[u8]| message.headers.get(str::from_utf8(name).unwrap()).map(|value| &value[..]);
+        liftbridge_types::due_time(header, message.time).unwrap().unwrap()
+    };
+    let original = messages(&eu.client, "orders").await.remove(0);
+    super::strays::take_over_and_rejoin(&eu, &us).await;
+    eu.run("links strays orders --publish").await;
+    let copy = messages(&us.client, "orders").await.remove(0);
+    // Only the way to the source is added. A delay that began again would move as far as the time of its message.
+    assert!(due_time(&copy) >= due_time(&original));
+    assert!(due_time(&copy).since(due_time(&original)) < copy.time.since(original.time), "{copy:?} of {original:?}");
+}
+
+#[tokio::test]
+async fn a_grpc_worker_with_a_job_in_hand_goes_on_when_its_address_leads_to_the_other_cluster() {
+    let (eu, us) = mirrored("").await;
+    eu.run("streams create other").await;
+    eu.run("queues create billing --streams orders").await;
+    eu.publish("orders", "in-hand").await;
+    us.until_values("orders", "in-hand").await;
+    us.until_output("queues list", "billing").await;
+    let front = super::Proxy::to(eu.server.grpc).await;
+    let mut worker = super::client_of([front.address]).await.queue("billing").at_once(9).open().await.unwrap();
+    let job = expect(&mut worker, "in-hand").await;
+
+    eu.server.kill().await;
+    us.run("links takeover orders --yes").await;
+    front.set_target(us.server.grpc);
+    assert!(within("the answer to the ack", job.ack().into_future()).await.is_err());
+    us.publish("orders", "new").await;
+    for value in ["in-hand", "new"] {
+        expect(&mut worker, value).await.ack().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_stream_that_the_source_takes_out_of_a_queue_leaves_its_copy() {
+    let (eu, us) = mirrored("").await;
+    eu.run("streams create refunds").await;
+    us.run("links mirror eu refunds").await;
+    eu.run("queues create billing --streams orders,refunds").await;
+    let streams =
+        async || us.client.describe_queue("billing").await.map(|it| it.definition.streams).unwrap_or_default();
+    until(streams, |streams| streams == &["orders", "refunds"]).await;
+    eu.run("queues alter billing --streams refunds --yes").await;
+    until(streams, |streams| streams == &["refunds"]).await;
+}

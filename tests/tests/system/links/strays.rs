@@ -6,7 +6,7 @@ use liftbridge_tests::server::within;
 use super::{Site, messages, mirrored, until};
 
 /// `us` takes over what `eu` has written behind a cut, and `eu` comes back.
-async fn take_over_and_rejoin(eu: &Site, us: &Site) {
+pub(super) async fn take_over_and_rejoin(eu: &Site, us: &Site) {
     us.run("links takeover * --yes").await;
     eu.link("us", us).await;
     eu.run("links rejoin *").await;

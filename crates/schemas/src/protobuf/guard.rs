@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{
-    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, UninterpretedOption,
+    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, ServiceDescriptorProto,
+    UninterpretedOption,
 };
 
 use crate::mismatch::InvalidSchema;
@@ -23,6 +24,7 @@ pub(super) fn check_file(file: &FileDescriptorProto) -> Result<(), InvalidSchema
     if let Some(syntax) = file.syntax.as_deref().filter(|it| !matches!(*it, "proto2" | "proto3")) {
         return Err(InvalidSchema::new(format_args!("the syntax is `proto2` or `proto3`, not `{syntax}`")));
     }
+    check_top_level_names(file)?;
     let methods = file.service.iter().flat_map(|it| &it.method);
     let own = options_of!([file]).chain(options_of!(&file.extension));
     own.chain(options_of!(&file.service)).chain(options_of!(methods)).try_for_each(check_option)?;
@@ -30,6 +32,19 @@ pub(super) fn check_file(file: &FileDescriptorProto) -> Result<(), InvalidSchema
     check_extension_numbers(&file.extension)?;
     file.enum_type.iter().try_for_each(check_enum)?;
     file.message_type.iter().try_for_each(check_message)
+}
+
+/// The library drops a leading dot when it looks a name up, and would not find what it has stored.
+fn check_top_level_names(file: &FileDescriptorProto) -> Result<(), InvalidSchema> {
+    let mut names = vec![file.package()];
+    names.extend(file.message_type.iter().map(DescriptorProto::name));
+    names.extend(file.enum_type.iter().map(EnumDescriptorProto::name));
+    names.extend(file.extension.iter().map(FieldDescriptorProto::name));
+    names.extend(file.service.iter().map(ServiceDescriptorProto::name));
+    match names.iter().find(|name| name.starts_with('.')) {
+        Some(name) => Err(InvalidSchema::new(format_args!("the name `{name:.100}` begins with a dot"))),
+        None => Ok(()),
+    }
 }
 
 /// The library would store the value of one option with the type of the other.

@@ -1,13 +1,13 @@
 # Builds an image from a clone, so that the machine needs no Rust: docker build -t liftbridge:local .
 # The image of a release comes from ops/Dockerfile. A test keeps the variables, user, ports and command of both the same.
-FROM rust:1.95.0-bookworm AS build
+FROM rust:1.100.1-bookworm AS build
 
 # `--build-arg PROFILE=trial` builds much sooner, and gives programs that are only fast enough for a first try.
 ARG PROFILE=release
 # The commit that `--version` shows. It is needed only if the context has no `.git` folder, as in a worktree.
 ARG SOURCE_REVISION
 # Otherwise rustup would download the linters that rust-toolchain.toml names.
-ENV RUSTUP_TOOLCHAIN=1.95.0
+ENV RUSTUP_TOOLCHAIN=1.100.1
 WORKDIR /source
 COPY . .
 # The caches keep the compiled libraries. Cargo goes by the times of files, so without `touch` it could take the code of

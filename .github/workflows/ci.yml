@@ -28,7 +28,7 @@ jobs:
     timeout-minutes: 150
     # The suites use Debian's packages. The tests of the Compose files make network namespaces, which needs privileges.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
@@ -41,7 +41,14 @@ jobs:
           cache: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
@@ -49,7 +56,7 @@ jobs:
         run: |
           git config --global --add safe.directory "${GITHUB_WORKSPACE}"
           apt-get update -qq
-          apt-get install -y -qq default-jdk-headless procps python3-venv
+          apt-get install -y -qq procps
           rustup toolchain install
           rustup target add aarch64-apple-darwin x86_64-pc-windows-msvc
       - name: The tag is the version
@@ -146,7 +153,7 @@ jobs:
     timeout-minutes: 90
     # buildah needs privileges inside of a container.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged
     steps:
       - uses: actions/checkout@v5

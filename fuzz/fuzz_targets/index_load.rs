@@ -82,8 +82,7 @@ fn store(files: &Files, target: &str, planted: &[u8]) -> Arc<dyn Storage> {
 /// `sound` with bytes replaced: each pair of `data` is a position and a value.
 fn patched(sound: &[u8], data: &[u8]) -> Vec<u8> {
     let mut bytes = sound.to_vec();
-    for pair in data.chunks_exact(2) {
-        let [position, value] = pair else { continue };
+    for [position, value] in data.as_chunks().0 {
         if let Some(byte) = bytes.get_mut(usize::from(*position)) {
             *byte = *value;
         }

@@ -2,13 +2,9 @@
 //!
 //! Nothing is linked, so this needs only the standard library of each target, and no SDK.
 
-use std::path::PathBuf;
 use std::process::Command;
 
 use crate::workspace::{Failure, plain_cargo, root, run as run_command, shown, target_directory};
-
-/// Names the folder of another Rust toolchain, for a machine that cannot add the targets to the usual one.
-const TOOLCHAIN_VARIABLE: &str = "OTHER_SYSTEMS_TOOLCHAIN";
 
 struct System {
     target: &'static str,
@@ -37,9 +33,6 @@ fn check_command(System { target, code }: &System) -> Result<Command, Failure> {
     let folder = target_directory()?.join("other-systems");
     check.args(*code).arg("--target-dir").arg(&folder);
     check.env("RUSTFLAGS", "-D warnings");
-    if let Some(toolchain) = std::env::var_os(TOOLCHAIN_VARIABLE).map(PathBuf::from) {
-        check.env("RUSTC", toolchain.join("bin/rustc"));
-    }
     let stand_in = root().join("xtask/src/other_systems/empty-output.sh");
     check.env(format!("CC_{target}"), &stand_in).env(format!("AR_{target}"), &stand_in);
     // Without this, build scripts would ask Xcode for its SDK.

@@ -81,9 +81,7 @@ fn name_arguments(signature: &mut Signature) -> Vec<TokenStream> {
     for (index, argument) in signature.inputs.iter_mut().enumerate() {
         match argument {
             FnArg::Receiver(receiver) => {
-                if receiver.reference.is_none() {
-                    receiver.mutability = None;
-                }
+                receiver.mutability = None;
                 let name = receiver.self_token;
                 names.push(quote!(#name));
             }
@@ -108,7 +106,7 @@ struct Borrows {
 
 impl VisitMut for Borrows {
     fn visit_receiver_mut(&mut self, receiver: &mut syn::Receiver) {
-        if let Some((_, lifetime)) = &mut receiver.reference {
+        if let syn::ReceiverKind::Reference(_, lifetime, _) = &mut receiver.kind {
             lifetime.get_or_insert_with(|| self.lifetime.clone());
         }
         visit_mut::visit_receiver_mut(self, receiver);
@@ -132,7 +130,7 @@ impl VisitMut for Borrows {
     // The references in `Fn(&str)` and `fn(&str)` belong to the calls of that function.
     fn visit_parenthesized_generic_arguments_mut(&mut self, _: &mut syn::ParenthesizedGenericArguments) {}
 
-    fn visit_type_bare_fn_mut(&mut self, _: &mut syn::TypeBareFn) {}
+    fn visit_type_fn_ptr_mut(&mut self, _: &mut syn::TypeFnPtr) {}
 }
 
 #[cfg(test)]

@@ -65,8 +65,8 @@ impl Checkpoint {
         ];
         let mut bytes = [0; BYTES];
         bytes[..4].copy_from_slice(&MAGIC);
-        for (slot, word) in bytes[8..].chunks_exact_mut(8).zip(words) {
-            slot.copy_from_slice(&word.to_le_bytes());
+        for (slot, word) in bytes[8..].as_chunks_mut().0.iter_mut().zip(words) {
+            *slot = word.to_le_bytes();
         }
         let crc = crc32c(&bytes[8..]);
         bytes[4..8].copy_from_slice(&crc.to_le_bytes());

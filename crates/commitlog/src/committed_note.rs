@@ -81,7 +81,7 @@ pub(crate) fn replace(storage: &dyn Storage, note: Note) -> Result<(), LogError>
 /// The notes that are intact. `None` if there is no file of notes.
 pub(crate) fn read(storage: &dyn Storage) -> Result<Option<Vec<Note>>, LogError> {
     let content = small_file::read(storage, COMMITTED_END, FILE_BYTES_MAX)?;
-    Ok(content.map(|content| content.chunks_exact(NOTE_BYTES).filter_map(decode).collect()))
+    Ok(content.map(|content| content.as_chunks().0.iter().filter_map(decode).collect()))
 }
 
 /// The high watermark according to the notes that are about the records of this log.
@@ -103,7 +103,7 @@ fn encode(note: Note) -> [u8; NOTE_BYTES] {
     bytes
 }
 
-fn decode(bytes: &[u8]) -> Option<Note> {
+fn decode(bytes: &[u8; NOTE_BYTES]) -> Option<Note> {
     let (content, rest) = bytes.split_first_chunk::<16>()?;
     let (crc, mark) = rest.split_first_chunk::<4>()?;
     let note = Note {

@@ -263,7 +263,7 @@ impl Journal {
         }
         let path = ShortBytes::from_iter(path_parts(directory, sync.file_name()).into_iter().flat_map(str::bytes));
         let path = str::from_utf8(&path).ok()?;
-        let mut entries = SmallVec::<[EncodedEntry; 2]>::new();
+        let mut entries = SmallVec::<EncodedEntry, 2>::new();
         let mut position = sync.position();
         for bytes in sync.batches()?.iter() {
             let entry = Entry { path, position, bytes };

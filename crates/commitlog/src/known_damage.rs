@@ -82,9 +82,9 @@ impl DamageNote {
         let crc = cursor.u32().ok()?;
         let body = cursor.rest();
         let offset = |bytes: &[u8]| Some(Offset::new(u64::from_le_bytes(*bytes.first_chunk()?)));
-        let range = |bytes: &[u8]| Some(offset(bytes)?..offset(bytes.get(8..)?)?);
+        let range = |bytes: &[u8; RANGE_BYTES]| Some(offset(bytes)?..offset(bytes.get(8..)?)?);
         let is_whole = magic == self.magic && crc == crc32c(body) && body.len().is_multiple_of(RANGE_BYTES);
-        let damage: Option<Damage> = body.chunks_exact(RANGE_BYTES).map(range).collect();
+        let damage: Option<Damage> = body.as_chunks().0.iter().map(range).collect();
         damage.filter(|_| is_whole)
     }
 }

@@ -132,7 +132,8 @@ mod tests {
     /// The counters, and a function that takes their number of failures.
     fn counters() -> (PublishCounters, impl Fn() -> u64) {
         let failed = Arc::new(AtomicU64::new(0));
-        let counters = PublishCounters { ok: Counter::noop(), failed: Counter::from_arc(Arc::clone(&failed)) };
+        let counters =
+            PublishCounters { ok: Counter::noop(), failed: Counter::from_arc(Arc::<AtomicU64>::clone(&failed)) };
         (counters, move || failed.swap(0, Ordering::Relaxed))
     }
 

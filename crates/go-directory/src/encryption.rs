@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use aes_kw::{KekAes128, KekAes256};
+use aes_kw::{KeyInit as _, KwpAes128, KwpAes256};
 use ring::aead::{AES_128_GCM, AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use zeroize::Zeroizing;
 
@@ -40,9 +40,9 @@ impl GoKey {
         let (wrapped, rest) = rest.split_at_checked(usize::from(*length))?;
         let (nonce, sealed) = rest.split_first_chunk::<NONCE_LEN>()?;
         let mut room = Zeroizing::new(vec![0; wrapped.len().checked_sub(8).filter(|bytes| *bytes >= 16)?]);
-        let data_key = match KekAes128::try_from(&self.0[..]) {
-            Ok(key) => key.unwrap_with_padding(wrapped, &mut room),
-            Err(_) => KekAes256::try_from(&self.0[..]).ok()?.unwrap_with_padding(wrapped, &mut room),
+        let data_key = match KwpAes128::new_from_slice(&self.0) {
+            Ok(key) => key.unwrap_key(wrapped, &mut room),
+            Err(_) => KwpAes256::new_from_slice(&self.0).ok()?.unwrap_key(wrapped, &mut room),
         };
         let data_key = data_key.ok()?;
         let algorithm = if data_key.len() == 16 { &AES_128_GCM } else { &AES_256_GCM };

@@ -8,6 +8,8 @@
 //! | `cost` | measures the automaton before it is built | size, steps of one match |
 //! | `automaton` | builds and runs a lazy DFA | size of its cache |
 
+#![expect(clippy::single_range_in_vec_init, reason = "a class is a list of ranges, and often has only one")]
+
 mod alphabet;
 mod automaton;
 mod classes;

@@ -218,6 +218,7 @@ impl Fetcher {
     }
 
     /// Finds the leader in the source. Returns when that has agreed to the mark, with its first piece.
+    #[expect(clippy::result_large_err, reason = "a `CopyStop` comes once for each copy")]
     async fn open(&self, mut want: CopyWant) -> Result<(Slot, ReceivedPiece), CopyStop> {
         // `--start` counts only for the first contact.
         if want.from_start && want.after_time.is_none() {

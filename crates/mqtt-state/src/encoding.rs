@@ -2,8 +2,11 @@
 //!
 //! That format has no field names. So another field or another order of fields needs a new version and feature level.
 
+use std::convert::Infallible;
+
 use bytes::Bytes;
 use postcard::ser_flavors::Size;
+use postcard::{DeserializerError, UnexpectedEnd};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
@@ -23,7 +26,7 @@ pub enum DecodeError {
     UnknownVersion,
     /// They do not fit their version.
     #[error("it is malformed: {0}")]
-    Malformed(postcard::Error),
+    Malformed(DeserializerError<UnexpectedEnd, Infallible>),
 }
 
 /// The bytes of a call or its answer.
@@ -32,12 +35,12 @@ pub fn encode(value: &impl Serialize) -> Bytes {
 }
 
 pub(crate) fn encode_as(version: Version, value: &impl Serialize) -> Bytes {
-    postcard::to_extend(value, vec![version as u8]).expect("all lists have a known length, and a vector grows").into()
+    postcard::serialize_with_flavor(value, vec![version as u8]).expect("all lists have a known length").into()
 }
 
 /// The length of what [`encode`] would return, without allocating it.
 pub fn encoded_len(value: &impl Serialize) -> usize {
-    1 + postcard::serialize_with_flavor::<_, _, usize>(value, Size::default()).expect("all lists have a known length")
+    1 + postcard::serialize_with_flavor(value, Size::default()).expect("all lists have a known length")
 }
 
 /// Reads what [`encode`] has written.

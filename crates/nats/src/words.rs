@@ -18,7 +18,7 @@ impl<'a, const N: usize> Words<'a, N> {
     pub(crate) fn of(text: &'a str) -> Option<Self> {
         let mut found = Self { words: [""; N], count: 0 };
         let mut begin = None;
-        for (place, byte) in text.bytes().chain([b' ']).enumerate() {
+        for (place, byte) in text.bytes().chain(*b" ").enumerate() {
             match (begin, is_blank(byte)) {
                 (None, false) => begin = Some(place),
                 (Some(first), true) => {

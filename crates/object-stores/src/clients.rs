@@ -26,6 +26,7 @@ pub(crate) fn build(
     credentials: Option<&str>,
 ) -> Result<Arc<dyn ObjectStore>, Cause> {
     // It fails if a provider is installed already, which is as good.
+    #[expect(deprecated, reason = "every TLS connection of the server uses ring")]
     drop(rustls::crypto::ring::default_provider().install_default());
     let credentials = credentials.map(|text| text.trim_start_matches('\u{feff}').trim());
     let sources = Sources { provider, access, credentials, variables: &Variables::of_process() };

@@ -99,7 +99,7 @@ pub(crate) fn private_key(file: &[u8]) -> Result<PrivateKeyDer<'static>, Certifi
 
 fn key(file: &[u8]) -> Option<PrivateKeyDer<'static>> {
     let in_pem = PrivateKeyDer::from_pem_slice(file).ok();
-    in_pem.or_else(|| Some(PrivateKeyDer::try_from(file).ok()?.clone_key()).filter(|_| !is_pkcs12(file)))
+    in_pem.or_else(|| PrivateKeyDer::try_from(file).ok().filter(|_| !is_pkcs12(file)).map(|key| key.clone_key()))
 }
 
 fn without_mark(file: &[u8]) -> &[u8] {

@@ -7,6 +7,7 @@ use rustls::client::ResolvesClientCert;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::{CryptoProvider, ring};
 
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, but it builds wherever Rust does")]
 static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| Arc::new(ring::default_provider()));
 
 /// The cryptography of every connection.

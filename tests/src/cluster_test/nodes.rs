@@ -192,7 +192,9 @@ fn places(count: usize, network: Option<&Network>) -> Result<Vec<Addresses>, Fai
         return Err(Failure(format!("no free ports among {PORTS:?}")));
     }
     Ok(free
-        .chunks_exact(PORTS_PER_NODE)
-        .map(|free| Addresses { api: free[0], kafka: free[1], mqtt: free[2], peer: free[3] })
+        .as_chunks::<PORTS_PER_NODE>()
+        .0
+        .iter()
+        .map(|&[api, kafka, mqtt, peer]| Addresses { api, kafka, mqtt, peer })
         .collect())
 }

@@ -133,7 +133,9 @@ impl Listeners {
         let Some(authority) = &self.authority else { return Ok(Box::new(stream)) };
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(authority.as_bytes())?)?;
-        let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        let builder = ClientConfig::builder_with_provider(liftbridge_tls::crypto_provider());
+        let mut config =
+            builder.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth();
         config.alpn_protocols.extend(protocol.is_http2().then(|| b"h2".to_vec()));
         Ok(Box::new(TlsConnector::from(Arc::new(config)).connect(ServerName::try_from(HOST)?, stream).await?))
     }

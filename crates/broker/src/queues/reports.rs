@@ -74,7 +74,7 @@ impl HandledReport {
 impl QueueCalls<'_> {
     pub(super) async fn handle_reports(self, active: &Arc<ActiveQueue>) -> Infallible {
         if !active.change(|inner| inner.queue.settings().reports) {
-            return std::future::pending().await;
+            std::future::pending::<()>().await;
         }
         let worker = QueueWorker::new(
             Arc::clone(active),

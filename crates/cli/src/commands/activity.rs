@@ -162,7 +162,7 @@ impl<'a> What<'a> {
 
     fn text(&self) -> String {
         let partitions: Vec<String> = self.partitions.iter().map(u32::to_string).collect();
-        let partitions = Some(format!("partitions {}", partitions.join(","))).filter(|_| !self.partitions.is_empty());
+        let partitions = (!partitions.is_empty()).then(|| format!("partitions {}", partitions.join(",")));
         let group = self.group.map(|group| format!("of group {group}"));
         let names = [self.stream, partitions.as_deref(), self.consumer, group.as_deref(), self.broker];
         [Some(self.event)].into_iter().chain(names).flatten().collect::<Vec<_>>().join(" ")

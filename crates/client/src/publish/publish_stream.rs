@@ -127,6 +127,7 @@ impl PublishStream {
 
     /// Hands a message to the stream. Safe to cancel: nothing happens before the queue has room, and after that there
     /// is no further wait.
+    #[expect(clippy::result_large_err, reason = "the caller has just given the message, and keeps room for it")]
     pub(crate) async fn send(&self, mut unsent: Unsent, route: Route) -> Result<AckFuture, Unsent> {
         let Ok(slot) = self.requests.reserve().await else {
             // The stream still sends its messages, and the next message must not overtake them. So wait for the end

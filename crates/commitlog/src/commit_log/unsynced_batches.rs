@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 const BYTES_MAX: u64 = 512 * 1024;
 
 /// The batches of one sync.
-pub(super) type SyncBatches = SmallVec<[Bytes; 2]>;
+pub(super) type SyncBatches = SmallVec<Bytes, 2>;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct UnsyncedBatches {

@@ -37,7 +37,7 @@ pub(super) struct Entry<'a> {
 pub(super) type Salt = [u8; 8];
 
 /// A header or a path. Those of a server usually need no allocation.
-pub(super) type ShortBytes = SmallVec<[u8; 128]>;
+pub(super) type ShortBytes = SmallVec<u8, 128>;
 
 /// The result of reading one entry.
 enum Read<'a> {
@@ -86,7 +86,7 @@ impl Entry<'_> {
         header.extend(u32::try_from(self.bytes.len()).ok()?.to_le_bytes());
         header.extend(crc32c(self.bytes).to_le_bytes());
         header.extend(u32::try_from(self.path.len()).ok()?.to_le_bytes());
-        header.extend_from_slice(self.path.as_bytes());
+        header.extend_from_slice_copy(self.path.as_bytes());
         let crc = header_crc(version, &header[PREFIX_BYTES..]);
         header[4..PREFIX_BYTES].copy_from_slice(&crc.to_le_bytes());
         Some(header)

@@ -131,7 +131,7 @@ impl HistogramFn for Buckets {
         let more = value * count as f64;
         let add = |sum: u64| Some((f64::from_bits(sum) + more).to_bits());
         // This never fails, because `add` always returns a value.
-        let _ = self.sum.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+        let _ = self.sum.try_update(Ordering::Relaxed, Ordering::Relaxed, add);
     }
 }
 

@@ -322,12 +322,12 @@ impl Cursors {
         if let Some(transaction) = transaction {
             let cursor = found.map_err(|_| CursorError::DataLoss { partition: self.partition })?;
             let next = group_position::in_transaction(set, present, next, context)?;
-            let pending = Some(Pending { transaction, cursor: Some(next).filter(|_| *position != -1) });
+            let pending = Some(Pending { transaction, cursor: (*position != -1).then_some(next) });
             let outputs = self.outputs_for(&key, cursor);
             return self.store(key, Value { cursor, pending, is_copy, outputs }, owner.as_ref());
         }
         let Some(next) = next else { return Ok(()) };
-        let cursor = Some(next).filter(|_| *position != -1);
+        let cursor = (*position != -1).then_some(next);
         let inherited = self.outputs_for(&key, cursor);
         let outputs = match copy {
             Some(copy) if cursor.is_some() => inherited.clone().with_copied(&copy.outputs),

@@ -45,7 +45,7 @@ pub(super) fn write(
 
 /// Whether the text is a number with one of the decimal signs.
 pub(super) fn is_number(text: &[u8]) -> bool {
-    [b'.', b','].into_iter().any(|decimal| number(text, Some(decimal)).is_some())
+    b".,".iter().any(|decimal| number(text, Some(*decimal)).is_some())
 }
 
 fn write_number(text: &[u8], json: &mut Vec<u8>) {

@@ -41,7 +41,7 @@ const EXPLAINED_MAX: usize = 16;
 /// The batches for one partition, after their check.
 #[derive(Debug)]
 struct Checked {
-    batches: SmallVec<[liftbridge_broker::Checked<CheckedBatch>; 1]>,
+    batches: SmallVec<liftbridge_broker::Checked<CheckedBatch>, 1>,
     /// What they count for the quota.
     bytes: usize,
 }

@@ -78,7 +78,8 @@ impl<'a> Cursor<'a> {
 
     fn hexadecimal(&mut self) -> Option<u32> {
         let digits = if self.eat("{") {
-            Some(self.run(usize::MAX, u8::is_ascii_hexdigit)).filter(|_| self.eat("}"))
+            let digits = self.run(usize::MAX, u8::is_ascii_hexdigit);
+            self.eat("}").then_some(digits)
         } else {
             Some(self.run(2, u8::is_ascii_hexdigit)).filter(|digits| digits.len() == 2)
         };

@@ -1,5 +1,7 @@
 //! The source's side of a `Copy` call. Each partition has a task, and they take turns at the caller's credit.
 
+#![expect(clippy::result_large_err, reason = "a `CopyStop` is sent as it is, once for each copy")]
+
 mod ends;
 mod tombstones;
 

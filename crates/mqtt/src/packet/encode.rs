@@ -99,7 +99,7 @@ impl Encoder {
         let Some(refusal) = refusal.filter(|_| self.version == Version::V5) else {
             return self.packet(kind as u8, &[&id.to_be_bytes()], None, &[]);
         };
-        let list = self.reason_string(Some(refusal).filter(|_| self.wants_problem_information), 0);
+        let list = self.reason_string(self.wants_problem_information.then_some(refusal), 0);
         self.packet(kind as u8, &[&id.to_be_bytes(), &[refusal.reason as u8]], Some(list), &[]);
     }
 

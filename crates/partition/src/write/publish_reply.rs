@@ -4,7 +4,7 @@
 use std::fmt;
 
 use liftbridge_types::Timestamp;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use tokio::sync::oneshot;
 
 use crate::errors::PublishError;
@@ -39,7 +39,7 @@ enum To {
     Queue {
         queue: ReplyQueue,
         /// The tickets of its publishes, each with the number of messages between the first one and this one.
-        tickets: SmallVec<[(u32, usize); 1]>,
+        tickets: SmallVec<(u32, usize), 1>,
     },
     /// Several publishers, each with the number of messages between the first one and its own.
     Several(Vec<(u32, PublishReply)>),
@@ -77,7 +77,7 @@ impl PublishReply {
     /// A reply to a publisher that pipelines and knows this publish by `ticket`. The publisher bounds how many
     /// publishes it has under way, and so the length of the queue.
     pub fn queued(queue: ReplyQueue, ticket: usize) -> Self {
-        Self(To::Queue { queue, tickets: smallvec![(0, ticket)] })
+        Self(To::Queue { queue, tickets: SmallVec::from([(0, ticket)]) })
     }
 
     /// A reply that calls `take` with the answer, from any thread. `take` must not block.
@@ -126,7 +126,7 @@ impl PublishReply {
             To::Refusals(refusals, count) => (0..count).zip(0..).for_each(|(_, at)| put(at, To::Refusals(refusals, 1))),
             To::Queue { queue, tickets } => {
                 for (position, ticket) in tickets {
-                    put(position as usize, To::Queue { queue: queue.clone(), tickets: smallvec![(0, ticket)] });
+                    put(position as usize, To::Queue { queue: queue.clone(), tickets: SmallVec::from([(0, ticket)]) });
                 }
             }
             To::Several(replies) => {

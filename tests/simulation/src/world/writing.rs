@@ -173,7 +173,7 @@ impl World {
         match self.partition().log.take_compacted(&mut compaction) {
             Ok(is_going_on) => {
                 let totals = compaction.totals();
-                self.compaction = Some(compaction).filter(|_| is_going_on);
+                self.compaction = is_going_on.then_some(compaction);
                 // If the power fails here, nothing can be read. The next opening finds out what the compaction did.
                 let Ok(found) = read(&self.partition().log.view(), Offset::ZERO, Offset::MAX) else {
                     return Ok(format!("{totals:?}, and nothing can be read"));

@@ -183,7 +183,7 @@ impl Budget {
     fn take(&self) -> bool {
         let in_time = self.until.is_none_or(|until| Instant::now() < until);
         let take_one = |left: &AtomicU64| {
-            left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+            left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
         };
         in_time && self.left.as_ref().is_none_or(take_one)
     }
@@ -194,8 +194,8 @@ impl Budget {
             return 0;
         }
         let Some(left) = &self.left else { return count };
-        let taken = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
-            Some(left.saturating_sub(count as u64)).filter(|_| left > 0)
+        let taken = left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
+            (left > 0).then(|| left.saturating_sub(count as u64))
         });
         taken.map_or(0, |left| usize::try_from(left).unwrap_or(usize::MAX).min(count))
     }

@@ -91,7 +91,7 @@ impl World {
                     (consumer.id, consumer.generation) =
                         (if is_unknown { String::new() } else { joined.member_id }, joined.generation_id);
                     let all = joined.members.into_iter().map(|member| member.member_id).collect();
-                    consumer.must_sync = Some(all).filter(|_| joined.error_code == ErrorCode::NONE);
+                    consumer.must_sync = (joined.error_code == ErrorCode::NONE).then_some(all);
                 }
                 Deferred::Sync(synced) if synced.error_code == ErrorCode::NONE => {
                     consumer.is_member = true;

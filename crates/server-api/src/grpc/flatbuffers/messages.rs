@@ -26,7 +26,7 @@ impl Decode for PublishMessage {
             stream: table.text(stream)?.into(),
             partition: table.int(partition)?,
             message,
-            correlation_id: CorrelationId::from_slice(table.text(correlation_id)?.as_bytes()),
+            correlation_id: CorrelationId::from(table.text(correlation_id)?.as_bytes()),
             ack_policy: table.int(ack_policy)?,
             expected_offset: table.long(expected_offset)?,
             stamp: table.table(producer)?.as_ref().map(Decode::from_table).transpose()?,

@@ -121,7 +121,7 @@ mod tests {
             let ack = api::Ack { correlation_id: id.clone(), ..convert::ack(&acked, policy, Default::default()) };
             let ack = Some(ack);
             let expected = api::PublishResponse { ack, async_error: None, correlation_id: id.clone() };
-            let answer = Answer::Acked { acked, policy, correlation_id: CorrelationId::from_slice(id.as_bytes()) };
+            let answer = Answer::Acked { acked, policy, correlation_id: CorrelationId::from(id.as_bytes()) };
             let mut bytes = Vec::new();
             answer.encode(&mut bytes);
             prop_assert_eq!(bytes, expected.encode_to_vec());
@@ -131,7 +131,7 @@ mod tests {
     #[test]
     fn a_refusal_has_an_empty_ack_for_older_clients() {
         let error = api::PublishAsyncError { code: 2, message: "no such partition".to_owned(), ..Default::default() };
-        let refused = Answer::Refused { error: error.clone(), correlation_id: CorrelationId::from_slice(b"7") };
+        let refused = Answer::Refused { error: error.clone(), correlation_id: CorrelationId::from(b"7") };
         let expected = api::PublishResponse {
             ack: Some(api::Ack::default()),
             async_error: Some(error),

@@ -13,7 +13,7 @@ use smallvec::SmallVec;
 use thiserror::Error;
 
 /// Long enough for the ids that clients use: NUIDs have 22 characters, UUIDs 36.
-pub(crate) type CorrelationId = SmallVec<[u8; 40]>;
+pub(crate) type CorrelationId = SmallVec<u8, 40>;
 
 /// A message as it arrived. Its numbers are not checked yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -124,7 +124,7 @@ impl PublishReader {
                 _ => cursor.skip(field, wire_type, DEPTH_MAX)?,
             }
         }
-        let correlation_id = CorrelationId::from_slice(correlation_id);
+        let correlation_id = CorrelationId::from(correlation_id);
         let stream = self.stream_named(stream)?;
         // The API does not distinguish a missing key from an empty one. So an empty key becomes a missing one.
         let key = (!key.is_empty()).then(|| bytes.slice(key));

@@ -20,7 +20,7 @@ async fn stopped() -> (Cluster, BrokerId) {
     publish_ok(&cluster.brokers[0], "orders", 0, "before").await;
     cluster.until("all are in sync", |broker| in_sync(broker, "orders") == 3).await;
     let led_by = cluster.leader(&cluster.brokers[0], "orders").unwrap();
-    let brokers: Vec<Broker> = cluster.brokers.drain(..).collect();
+    let brokers = std::mem::take(&mut cluster.brokers);
     for broker in brokers {
         broker.shutdown(Shutdown::Fast).await;
         cluster.network.gone.lock().insert(broker.id().clone());

@@ -18,7 +18,7 @@ fn generated(bytes: &[u8]) -> Option<PublishMessage> {
         stream: wire.stream.into(),
         partition: wire.partition,
         message: Message { key: Some(wire.key).filter(|key| !key.is_empty()), value: wire.value, headers },
-        correlation_id: CorrelationId::from_slice(wire.correlation_id.as_bytes()),
+        correlation_id: CorrelationId::from(wire.correlation_id.as_bytes()),
         ack_policy: wire.ack_policy,
         expected_offset: wire.expected_offset,
         stamp: wire.producer,

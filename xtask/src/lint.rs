@@ -18,7 +18,7 @@ export default [js.configs.recommended, { languageOptions: { globals: { ...globa
 ";
 
 const MYPY: &str = "--strict --follow-imports=silent --ignore-missing-imports";
-const TSC: &str = "--allowJs --checkJs --strict --noEmit --skipLibCheck --pretty false --target es2022 --module preserve \
+const TSC: &str = "--allowJs --checkJs --strict --noEmit --skipLibCheck --pretty false --target esnext --module preserve \
     --types node";
 
 /// Runs all tools, and reports their findings together. A tool is installed only if it has files to check.

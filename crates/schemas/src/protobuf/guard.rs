@@ -36,6 +36,10 @@ pub(super) fn check_file(file: &FileDescriptorProto) -> Result<(), InvalidSchema
 
 /// The library drops a leading dot when it looks a name up, and would not find what it has stored.
 fn check_top_level_names(file: &FileDescriptorProto) -> Result<(), InvalidSchema> {
+    // The names within a message without a name would be at the top level, too.
+    if file.message_type.iter().any(|message| message.name().is_empty()) {
+        return Err(InvalidSchema::new("a message has no name"));
+    }
     let mut names = vec![file.package()];
     names.extend(file.message_type.iter().map(DescriptorProto::name));
     names.extend(file.enum_type.iter().map(EnumDescriptorProto::name));

@@ -112,6 +112,7 @@ fn an_invalid_file_is_refused_and_an_import_is_never_read_from_a_disk() {
         (file(&format!("import '{}';", on_disk.display())), "line 1"),
         (STANDARD.encode(wrong_default), "above 255"),
         (STANDARD.encode(counted(7, &counted(1, b".more"))), "`.more` begins with a dot"),
+        (STANDARD.encode(counted(4, &counted(6, &counted(1, b".more")))), "a message has no name"),
         (
             STANDARD.encode([counted(3, b"confluent/meta.proto"), counted(8, &counted(1088, b"\xff"))].concat()),
             "failed to decode",

@@ -50,7 +50,7 @@ pub(crate) enum Failure {
     Table(#[from] liftbridge_tables::TableError),
     #[error("{count} partitions are not exported to their end: run the command again when they can be read")]
     NotExported { count: usize },
-    #[error("{0}")]
+    #[error("{0}. With --allow-other-registry, such a value becomes an error row")]
     IdOfOtherRegistry(String),
     #[error("the archive has faults: see the list on standard output")]
     ArchiveFaults,

@@ -99,14 +99,12 @@ impl KnownSchemas {
     }
 
     async fn load(&self, name: &SchemaName) -> Result<Option<Arc<ResolvedSchema>>, SchemaError> {
-        let Some(RegisteredSchema { id, definition, mut versions, .. }) =
-            unless_missing(self.client.schema_or_denial(name).await)?
-        else {
-            if matches!(name, SchemaName::Id(_)) {
-                self.check_registry_has_caught_up().await?;
-            }
-            return Ok(None);
-        };
+        let mut found = unless_missing(self.client.schema_or_denial(name).await)?;
+        // The schema may have arrived between the two questions.
+        if found.is_none() && name.subject().is_none() && self.has_current_mirror_of_registry().await? {
+            found = unless_missing(self.client.schema_or_denial(name).await)?;
+        }
+        let Some(RegisteredSchema { id, definition, mut versions, .. }) = found else { return Ok(None) };
         versions.sort();
         Ok(Some(Arc::new(ResolvedSchema {
             id,
@@ -116,13 +114,20 @@ impl KnownSchemas {
         })))
     }
 
-    /// A mirror of a registry that is behind its source may get a missing id later, so that is no bad value. A user who
+    /// Fails for a mirror that is behind its source. It may get a missing id later, so that is no bad value. A user who
     /// may not see the links cannot tell.
-    async fn check_registry_has_caught_up(&self) -> Result<(), SchemaError> {
-        let rows = self.client.links().status().await.unwrap_or_default();
-        let is_behind = |row: &&LinkedStream| row.state != "copying" || row.lag_messages > 0;
-        let mut mirrors = rows.iter().filter(|row| row.stream == SCHEMAS.name && row.kind == "mirror");
-        let Some(LinkedStream { link, state, .. }) = mirrors.find(is_behind) else { return Ok(()) };
+    async fn has_current_mirror_of_registry(&self) -> Result<bool, SchemaError> {
+        let rows = match self.client.links().status().await {
+            Err(error) if error.retryable() => return Err(SchemaError::Call(error)),
+            rows => rows.unwrap_or_default(),
+        };
+        let Some(mirror) = rows.iter().find(|row| row.stream == SCHEMAS.name && row.kind == "mirror") else {
+            return Ok(false);
+        };
+        let LinkedStream { link, state, lag_messages, .. } = mirror;
+        if state == "copying" && *lag_messages == 0 {
+            return Ok(true);
+        }
         Err(SchemaError::Call(CallError {
             address: link.clone(),
             code: Code::Unavailable,

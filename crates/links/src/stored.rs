@@ -397,6 +397,11 @@ impl Links {
     }
 }
 
+/// Whether a copy is of use only with the registry of its source. An operator can declare that it is not.
+pub(crate) fn needs_source_registry(source: &StoredSource) -> bool {
+    source.options.as_ref().is_none_or(|options| !options.ignores_schemas && !options.has_same_schema_ids)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,7 +4,7 @@ use liftbridge_types::{ORIGIN_HEADER, Origin, SchemaName, SchemaSettings, Timest
 
 use crate::framing::Part;
 
-/// Marks a dead letter, a retry or a published stray whose original has the ids of another registry.
+/// Marks a dead letter, a retry, a stray or the loser of a conflict whose original has the ids of another registry.
 pub const OTHER_REGISTRY_HEADER: &str = "Liftbridge-Other-Registry";
 
 /// The messages of one stream that a link has copied from a cluster with a registry of its own.
@@ -15,6 +15,11 @@ impl OtherRegistries {
     /// For a stream with these settings.
     pub fn of_stream(settings: &SchemaSettings) -> Self {
         Self(settings.other_registries.clone())
+    }
+
+    /// For messages that all have ids of another registry.
+    pub fn of_all_messages() -> Self {
+        Self(vec![SchemaSettings::WHOLE_MIRROR.to_owned()])
     }
 
     /// Checks that a key or a value may be read with this cluster's registry. Its message was stored at `time`, and
@@ -34,7 +39,7 @@ impl OtherRegistries {
             None => listed == SchemaSettings::WHOLE_MIRROR || Some(listed.as_str()) == link,
         };
         let remedy = if header(OTHER_REGISTRY_HEADER).is_some() {
-            "decode its original"
+            "read it with that registry"
         } else if self.0.iter().any(covers) {
             "mirror that cluster's `__schemas` while the stream is copied, or see the option `--same-schema-ids`"
         } else {

@@ -25,10 +25,14 @@ impl LinkCalls<'_> {
         stream.schemas.as_ref().map(|rules| rules.chosen_subjects.clone()).unwrap_or_default()
     }
 
-    /// A stray of a mirror as its source has to store it. If the two have separate registries, its ids mean other
-    /// schemas there.
-    pub fn marked_for_source(self, mirror: &str, stray: &Record) -> Record {
-        self.broker.schemas().marked_for_copy(mirror, stray).into_owned()
+    /// A message of `stream` as another stream has to store it, so that ids of another registry are not misread there.
+    pub fn marked_for_copy(self, stream: &str, record: &Record) -> Record {
+        self.broker.schemas().marked_for_copy(stream, record).into_owned()
+    }
+
+    /// A message as a cluster with another registry has to store it.
+    pub fn marked_for_other_registry(self, record: &Record) -> Record {
+        self.broker.schemas().marked_for_other_registry(record).into_owned()
     }
 
     /// The subjects of the cluster's registry.

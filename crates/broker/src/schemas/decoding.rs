@@ -67,17 +67,25 @@ impl SchemaCalls<'_> {
     /// A message of `stream` as it has to be copied to another stream, so that its ids are not misread there.
     pub(crate) fn marked_for_copy<'a>(self, stream: &str, record: &'a Record) -> Cow<'a, Record> {
         let checks = self.checks_of(&Authorized::internal(()), stream).unwrap_or_default();
-        let others = OtherRegistries::of_stream(&SchemaSettings::of(&checks));
-        let is_foreign = |part| others.check(part, record.time, |name| last_header(record, name)).is_err();
-        let is_marked = last_header(record, OTHER_REGISTRY_HEADER).is_some();
-        if is_marked || !key_of(record).into_iter().chain([value_of(record)]).any(is_foreign) {
-            return Cow::Borrowed(record);
-        }
-        let mut marked = record.clone();
-        // A copy with too many headers loses its last ones.
-        marked.headers.insert(0, Header { name: OTHER_REGISTRY_HEADER.into(), value: "true".into() });
-        Cow::Owned(marked)
+        marked(record, &OtherRegistries::of_stream(&SchemaSettings::of(&checks)))
     }
+
+    /// A message as it has to be sent to a cluster with another registry.
+    pub(crate) fn marked_for_other_registry(self, record: &Record) -> Cow<'_, Record> {
+        marked(record, &OtherRegistries::of_all_messages())
+    }
+}
+
+fn marked<'a>(record: &'a Record, others: &OtherRegistries) -> Cow<'a, Record> {
+    let is_foreign = |part| others.check(part, record.time, |name| last_header(record, name)).is_err();
+    let is_marked = last_header(record, OTHER_REGISTRY_HEADER).is_some();
+    if is_marked || !key_of(record).into_iter().chain([value_of(record)]).any(is_foreign) {
+        return Cow::Borrowed(record);
+    }
+    let mut marked = record.clone();
+    // A copy with too many headers loses its last ones.
+    marked.headers.insert(0, Header { name: OTHER_REGISTRY_HEADER.into(), value: "true".into() });
+    Cow::Owned(marked)
 }
 
 impl Decoding {

@@ -48,6 +48,9 @@ pub(crate) struct ExportArguments {
     /// Go on after messages that are damaged on the server. Without it, a partition stops there.
     #[arg(long)]
     skip_damage: bool,
+    /// Write values with a schema id of another cluster's registry as error rows. Without it, a partition stops there.
+    #[arg(long)]
+    allow_other_registry: bool,
     /// Begin the columns `_partition`, `_offset` and so on with this instead of `_`, as Iceberg needs. The folder
     /// remembers it.
     #[arg(long, value_parser = column_prefix, value_name = "TEXT")]
@@ -134,6 +137,7 @@ impl Export<'_> {
             }
         }
         let mut rows = Rows::new(client, name, self.table.named_types()).await?;
+        rows.allows_other_registry = self.arguments.allow_other_registry;
         self.report.bar = progress::messages(Some(parts.iter().map(|it| it.offsets.end.since(it.offsets.start)).sum()));
         self.sample(&mut rows, &parts).await;
         for Part { partition, offsets } in parts {

@@ -18,6 +18,7 @@ use crate::failover::plan::{Effect, Plan, Problem, registry_not_mirrored};
 use crate::registry_kind::RegistryKind;
 use crate::reset::SINCE_OF_RESET;
 use crate::state::{RowKind, State};
+use crate::stored::needs_source_registry;
 
 /// The default of `links switch --within`.
 const SWITCH_WITHIN_MS: u64 = 120_000;
@@ -92,27 +93,21 @@ impl LinkCheck<'_> {
             let text = "the source uses an outside registry that this cluster does not: compare `schemas.registry`";
             return Some(Finding::public(fact(FactKind::OtherRegistry, text), Verdict::READY));
         }
-        if !uses_schemas {
-            return self.finding_of_unshared_registry(source);
-        }
-
         if self.links.shares_registry_with(source) {
-            return self.finding_of_mirrored_registry();
+            return if uses_schemas { self.finding_of_mirrored_registry() } else { None };
         }
         let mut sources = self.streams.iter().flat_map(|stream| stream.sources_in(&self.link.stored.cluster_id));
-        let is_ignored = sources.all(|source| source.options.as_ref().is_some_and(|options| options.ignores_schemas));
+        let needs_registry = sources.any(needs_source_registry);
+        if uses_schemas {
+            let verdict = if needs_registry { Verdict::NOT_READY } else { Verdict::READY };
+            return Some(Finding::public(registry_not_mirrored(&self.link.name), verdict));
+        }
 
-        let verdict = if is_ignored { Verdict::READY } else { Verdict::NOT_READY };
-        Some(Finding::public(registry_not_mirrored(&self.link.name), verdict))
-    }
-
-    /// Only its messages could tell whether a stream without a check or a subject of its own uses the registry.
-    fn finding_of_unshared_registry(&self, source: &SourceDescription) -> Option<Finding> {
+        // Only its messages could tell whether a stream without a check or a subject of its own uses the registry.
         let link = &self.link.name;
         let text =
             format!("the source has a registry of its own. If the streams use it, run `links mirror {link} __schemas`");
-        let has_mirrors = self.streams.iter().any(|stream| stream.stored.mirrored.is_some());
-        let is_unshared = has_mirrors && self.links.has_other_registry(source);
+        let is_unshared = needs_registry && self.links.has_other_registry(source);
         is_unshared.then(|| Finding::public(fact(FactKind::OtherRegistry, text), Verdict::READY))
     }
 

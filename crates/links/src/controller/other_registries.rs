@@ -17,8 +17,16 @@ impl Links {
     /// Whether an id certainly means another schema in the source. An outside registry may be the other cluster's own
     /// one, or one registry under two addresses.
     pub(crate) fn has_other_registry(&self, source: &SourceDescription) -> bool {
-        source.registry_identity.is_some()
-            && RegistryKind::of(&source.schema_registry) == RegistryKind::Own
+        source.registry_identity.is_some() && self.gives_ids_apart_from(source)
+    }
+
+    /// Whether this cluster has given out ids that mean other schemas in the source, now or once it has a registry.
+    pub(crate) fn has_ids_unknown_to(&self, source: &SourceDescription) -> bool {
+        self.stream(SCHEMAS.name).is_some() && self.gives_ids_apart_from(source)
+    }
+
+    fn gives_ids_apart_from(&self, source: &SourceDescription) -> bool {
+        RegistryKind::of(&source.schema_registry) == RegistryKind::Own
             && RegistryKind::of(&self.local().schema_registry()) == RegistryKind::Own
             && !self.shares_registry_with(source)
     }
@@ -56,7 +64,10 @@ impl Links {
         let mut wanted = listed_in(present);
         let described =
             Vec::from_iter(merges.iter().map(|merge| source.streams.iter().find(|it| it.name == merge.stream)));
-        let has_copied_ids = described.iter().flatten().any(|theirs| !listed_by(theirs).is_empty());
+        // A merge leaves out what the source has merged. Two merges would otherwise keep each other's entries for good.
+        let is_of_mirror =
+            |entry: &String| entry == SchemaSettings::WHOLE_MIRROR || entry.starts_with(SchemaSettings::STORED_BEFORE);
+        let has_copied_ids = described.iter().flatten().any(|theirs| listed_by(theirs).iter().any(is_of_mirror));
         if (self.has_other_registry(source) || has_copied_ids) && !has_same_ids {
             wanted.insert(link.name.clone());
         } else if has_same_ids || described.iter().all(Option::is_some) {

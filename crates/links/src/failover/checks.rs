@@ -19,7 +19,7 @@ use crate::facts::{FactKind, fact};
 use crate::group_names::queue_label;
 use crate::rules::switches::is_switching;
 use crate::state::State;
-use crate::stored::{CopyKind, Link, Stream};
+use crate::stored::{CopyKind, Link, Stream, needs_source_registry};
 
 /// The text of a refusal travels in a header.
 const LISTED_PROBLEMS_MAX: usize = 8;
@@ -249,7 +249,7 @@ impl Links {
             return Ok(None);
         }
         let sources = mirrors.iter().filter_map(|mirror| mirror.counterpart());
-        let checked = sources.filter(|source| source.options.as_ref().is_none_or(|options| !options.ignores_schemas));
+        let checked = sources.filter(|source| needs_source_registry(source));
         let mut patterns = Vec::from_iter(checked.map(|source| source.stream.clone()));
         if patterns.is_empty() {
             return Ok(None);

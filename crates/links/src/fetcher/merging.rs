@@ -11,6 +11,7 @@ use bytes::Bytes;
 use liftbridge_broker::{CheckedBatch, LedPartition, MergeTerms, PublishError};
 use liftbridge_commitlog::{Batch, EncodedBatch, MergeWriter, Record, merged_offset};
 use liftbridge_proto::v1::{CopyMark, CopyWant, StoredFeed};
+use liftbridge_schemas::OTHER_REGISTRY_HEADER;
 use liftbridge_types::{
     Header, MESSAGE_ID_HEADER, Message, ORIGIN_HEADER, Offset, Origin, PartitionId, ProducerId, Timestamp,
 };
@@ -404,10 +405,12 @@ impl Merge<'_> {
             (MESSAGE_ID_HEADER, origin.to_string().into()),
             (WINNER_HEADER, if winner.origin.is_empty() { own() } else { winner.origin.clone() }),
         ];
-        let mut headers = loser.headers.clone();
-        headers.retain(|header| !header.name.starts_with(b"Liftbridge-"));
-        headers.extend(added.map(|(name, value)| Header { name: name.into(), value }));
-        Message { key: loser.key.clone(), value: loser.value.clone(), headers }
+        let mut copy = loser.clone();
+        copy.headers.retain(|header| header.name == OTHER_REGISTRY_HEADER || !header.name.starts_with(b"Liftbridge-"));
+        copy.headers.extend(added.map(|(name, value)| Header { name: name.into(), value }));
+        let Record { key, value, headers, .. } =
+            self.fetcher.links.local().marked_for_copy(self.fetcher.stream.name(), &copy);
+        Message { key, value, headers }
     }
 
     /// Saves how far the source had nothing to store. The log cannot tell that, because no batch was appended.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use liftbridge_auth::Authorized;
 use liftbridge_broker::{Fetch, FetchGoal, Isolation, LinkError, StartPosition};
 use liftbridge_commitlog::{Batch, Record};
-use liftbridge_proto::v1::{LinkFact, PartitionSpan, ReturnStraysRequest};
+use liftbridge_proto::v1::{DescribeSourceRequest, LinkFact, PartitionSpan, ReturnStraysRequest};
 use liftbridge_types::PartitionId;
 use liftbridge_types::internal_streams::SCHEMAS;
 use tokio::time::{Instant, sleep};
@@ -122,8 +122,15 @@ impl Links {
             let authorize = |request| Ok(Authorized::internal(request));
             return self.store_strays(stream.name(), partition, &id_prefix, records, authorize).await;
         };
-        let records = Vec::from_iter(records.iter().map(|stray| self.local().marked_for_source(stream.name(), stray)));
         let link = self.link_to_source(source)?;
+        let patterns = vec![SCHEMAS.name.to_owned()];
+        let described = self.remote(&link).describe(DescribeSourceRequest { patterns, ..Default::default() }).await?;
+        let has_same_ids = source.options.as_ref().is_some_and(|options| options.has_same_schema_ids);
+        let has_other_ids = !has_same_ids && self.has_ids_unknown_to(&described);
+        let records = Vec::from_iter(records.iter().map(|stray| match has_other_ids {
+            true => self.local().marked_for_other_registry(stray),
+            false => self.local().marked_for_copy(stream.name(), stray),
+        }));
         let batches = records.iter().map(|it| Ok(Batch::of_record(it, 0).map_err(invalid)?.bytes().clone()));
         let request = ReturnStraysRequest {
             stream: source.stream.clone(),

@@ -41,6 +41,7 @@ async fn assert_is_not_decoded(site: &Site, stream: &str) {
     assert!(read.stdout.contains(reason), "{read:?}");
     let folder = site.directory.path().join(stream);
     site.assert_refuses(&format!("export {stream} --to {}", folder.display()), reason).await;
+    site.run(&format!("export {stream} --to {}-errors --allow-other-registry", folder.display())).await;
 }
 
 #[tokio::test]
@@ -107,20 +108,78 @@ async fn the_ids_of_another_registry_stay_unread_in_dead_letters_in_a_further_mi
     assert_eq!(decoded(&us, "orders").await["json"]["grams"], 7);
 }
 
-#[tokio::test]
-async fn a_published_stray_is_not_decoded_with_the_registry_of_the_new_source() {
-    let (eu, us) = tokio::join!(site_with_schema("orders", "cents"), site_with_schema("parcels", "grams"));
+/// `eu` stores a message with its id 1 while it is cut off, and publishes that stray after `us` has taken over.
+async fn publish_encoded_stray(eu: &Site, us: &Site) {
     eu.run("streams create plain").await;
-    us.link("eu", &eu).await;
+    us.link("eu", eu).await;
     us.run("links mirror eu plain").await;
     us.until_state("plain", "copying").await;
     eu.proxy.cut(true);
     let encoded = super::messages(&eu.client, "orders").await.remove(0).value;
     eu.client.publish_acked("plain", liftbridge_client::Outgoing::new(encoded)).await.unwrap();
-    super::strays::take_over_and_rejoin(&eu, &us).await;
-    eu.until_output("subscribe plain --decode --format json", "belongs to the registry").await;
+    super::strays::take_over_and_rejoin(eu, us).await;
     eu.run("links strays plain --publish").await;
+}
+
+#[tokio::test]
+async fn a_published_stray_is_not_decoded_with_the_registry_of_the_new_source() {
+    let (eu, us) = tokio::join!(site_with_schema("orders", "cents"), site_with_schema("parcels", "grams"));
+    publish_encoded_stray(&eu, &us).await;
     assert_is_not_decoded(&us, "plain").await;
+}
+
+#[tokio::test]
+async fn a_published_stray_is_not_decoded_with_a_registry_that_the_new_source_begins_later() {
+    let (eu, us) = tokio::join!(site_with_schema("orders", "cents"), Site::start());
+    publish_encoded_stray(&eu, &us).await;
+    add_stream_with_schema(&us, "parcels", "grams").await;
+    assert_is_not_decoded(&us, "plain").await;
+}
+
+#[tokio::test]
+async fn streams_that_merge_each_other_are_decoded_once_the_registry_is_mirrored() {
+    let (eu, us) = tokio::join!(site_with_schema("orders", "cents"), Site::start());
+    eu.run("streams create plain").await;
+    let encoded = super::messages(&eu.client, "orders").await.remove(0).value;
+    eu.client.publish_acked("plain", liftbridge_client::Outgoing::new(encoded)).await.unwrap();
+    us.link("eu", &eu).await;
+    eu.link("us", &us).await;
+    us.run("links merge eu plain").await;
+    assert_is_not_decoded(&us, "plain").await;
+    eu.run("links merge us plain").await;
+    eu.until_state("plain", "copying").await;
+    us.run("links mirror eu __schemas").await;
+    us.until_output("subscribe plain --decode --values", r#"{"cents":7}"#).await;
+}
+
+#[tokio::test]
+async fn the_loser_of_a_conflict_is_not_decoded_with_this_registry() {
+    let (eu, us) = tokio::join!(site_with_schema("orders", "cents"), site_with_schema("parcels", "grams"));
+    let encoded = super::messages(&eu.client, "orders").await.remove(0).value;
+    for site in [&eu, &us] {
+        site.run("streams create plain --compact-enabled true").await;
+        let message = liftbridge_client::Outgoing::new(encoded.clone()).key("ada");
+        site.client.publish_acked("plain", message).await.unwrap();
+    }
+    us.link("eu", &eu).await;
+    us.run("links merge eu plain --conflicts report").await;
+    assert_is_not_decoded(&us, "plain.conflicts").await;
+}
+
+#[tokio::test]
+async fn a_check_names_a_separate_registry_until_its_ids_are_declared_equal() {
+    let (eu, us) = tokio::join!(site_with_schema("orders", "cents"), site_with_schema("local", "cents"));
+    eu.run("streams create plain").await;
+    us.link("eu", &eu).await;
+    eu.link("us", &us).await;
+    us.run("links mirror eu plain").await;
+    assert_eq!(until_kinds(&us, &["other-registry"]).await["ready"], true);
+    us.run("links mirror eu plain --same-schema-ids").await;
+    until_kinds(&us, &[]).await;
+
+    us.run("links mirror eu orders --same-schema-ids").await;
+    us.until_state("orders", "copying").await;
+    assert_eq!(until_kinds(&us, &["registry-not-mirrored"]).await["ready"], true);
 }
 
 #[tokio::test]

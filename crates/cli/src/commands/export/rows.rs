@@ -20,6 +20,8 @@ pub(super) struct Rows<'a> {
     stream: &'a str,
     decoding: Decoding,
     types: BTreeMap<TypeName, DataType>,
+    /// Whether a value with an id of another registry becomes an error row.
+    pub(super) allows_other_registry: bool,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -39,7 +41,7 @@ impl<'a> Rows<'a> {
     pub(super) async fn new(client: &'a Client, stream: &'a str, named_types: NamedTypes) -> Result<Self, Failure> {
         let mut decoding = Decoding::begin(client, stream).await?;
         decoding.schemas.named_types = named_types;
-        Ok(Self { client, stream, decoding, types: BTreeMap::new() })
+        Ok(Self { client, stream, decoding, types: BTreeMap::new(), allows_other_registry: false })
     }
 
     /// Gives `take` the committed messages with these offsets. It resumes a paused partition.
@@ -100,7 +102,9 @@ impl<'a> Rows<'a> {
 
     /// Fails if the schema is out of reach. The message would stay undecoded in its file for good.
     async fn decode(&mut self, message: &Encoded<'_>) -> Result<DecodedMessage, Failure> {
-        self.decoding.check_registry(message).map_err(Failure::IdOfOtherRegistry)?;
+        if !self.allows_other_registry {
+            self.decoding.check_registry(message).map_err(Failure::IdOfOtherRegistry)?;
+        }
         if self.types.len() >= TYPES_MAX {
             self.types.clear();
         }

@@ -118,8 +118,9 @@ impl KnownSchemas {
     /// may not see the links cannot tell.
     async fn has_current_mirror_of_registry(&self) -> Result<bool, SchemaError> {
         let rows = match self.client.links().status().await {
-            Err(error) if error.retryable() => return Err(SchemaError::Call(error)),
-            rows => rows.unwrap_or_default(),
+            Ok(rows) => rows,
+            Err(error) if is_denial(error.code) || error.code == Code::Unimplemented => return Ok(false),
+            Err(error) => return Err(SchemaError::Call(CallError { code: Code::Unavailable, ..error })),
         };
         let Some(mirror) = rows.iter().find(|row| row.stream == SCHEMAS.name && row.kind == "mirror") else {
             return Ok(false);

@@ -39,7 +39,7 @@ impl OtherRegistries {
             None => listed == SchemaSettings::WHOLE_MIRROR || Some(listed.as_str()) == link,
         };
         let remedy = if header(OTHER_REGISTRY_HEADER).is_some() {
-            "read it with that registry"
+            "decode the raw value yourself"
         } else if self.0.iter().any(covers) {
             "mirror that cluster's `__schemas` while the stream is copied, or see the option `--same-schema-ids`"
         } else {

@@ -64,7 +64,7 @@ impl Links {
         let mut wanted = listed_in(present);
         let described =
             Vec::from_iter(merges.iter().map(|merge| source.streams.iter().find(|it| it.name == merge.stream)));
-        // A merge leaves out what the source has merged. Two merges would otherwise keep each other's entries for good.
+        // The source's merges do not count, because two streams that merge each other would keep both entries for good.
         let is_of_mirror =
             |entry: &String| entry == SchemaSettings::WHOLE_MIRROR || entry.starts_with(SchemaSettings::STORED_BEFORE);
         let has_copied_ids = described.iter().flatten().any(|theirs| listed_by(theirs).iter().any(is_of_mirror));

@@ -60,7 +60,10 @@ impl Links {
     ) -> Result<(), LinkError> {
         let name = self.ensure_side_stream(stream, SUFFIX).await?;
         for record in &mut records {
-            *record = self.local().marked_for_copy(stream.name(), record);
+            // The strays of a former source have this cluster's own ids, whatever the mirror's marks say.
+            if !stream.stored.was_source {
+                *record = self.local().marked_for_copy(stream.name(), record);
+            }
             rename_header(record, MESSAGE_ID_HEADER, OWN_ID_HEADER);
             record.headers.push(Header { name: PARTITION_HEADER.into(), value: partition.to_string().into() });
         }

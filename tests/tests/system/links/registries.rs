@@ -108,8 +108,8 @@ async fn the_ids_of_another_registry_stay_unread_in_dead_letters_in_a_further_mi
     assert_eq!(decoded(&us, "orders").await["json"]["grams"], 7);
 }
 
-/// `eu` stores a message with its id 1 while it is cut off, and publishes that stray after `us` has taken over.
-async fn publish_encoded_stray(eu: &Site, us: &Site) {
+/// `eu` stores a message with its id 1 while it is cut off. It is a stray once `us` has taken over.
+async fn leave_encoded_stray(eu: &Site, us: &Site) {
     eu.run("streams create plain").await;
     us.link("eu", eu).await;
     us.run("links mirror eu plain").await;
@@ -118,22 +118,31 @@ async fn publish_encoded_stray(eu: &Site, us: &Site) {
     let encoded = super::messages(&eu.client, "orders").await.remove(0).value;
     eu.client.publish_acked("plain", liftbridge_client::Outgoing::new(encoded)).await.unwrap();
     super::strays::take_over_and_rejoin(eu, us).await;
-    eu.run("links strays plain --publish").await;
 }
 
 #[tokio::test]
 async fn a_published_stray_is_not_decoded_with_the_registry_of_the_new_source() {
     let (eu, us) = tokio::join!(site_with_schema("orders", "cents"), site_with_schema("parcels", "grams"));
-    publish_encoded_stray(&eu, &us).await;
+    leave_encoded_stray(&eu, &us).await;
+    eu.run("links strays plain --publish").await;
     assert_is_not_decoded(&us, "plain").await;
 }
 
 #[tokio::test]
 async fn a_published_stray_is_not_decoded_with_a_registry_that_the_new_source_begins_later() {
     let (eu, us) = tokio::join!(site_with_schema("orders", "cents"), Site::start());
-    publish_encoded_stray(&eu, &us).await;
+    leave_encoded_stray(&eu, &us).await;
+    eu.run("links strays plain --publish").await;
     add_stream_with_schema(&us, "parcels", "grams").await;
     assert_is_not_decoded(&us, "plain").await;
+}
+
+#[tokio::test]
+async fn the_saved_strays_of_a_former_source_are_decoded_with_its_own_registry() {
+    let (eu, us) = tokio::join!(site_with_schema("orders", "cents"), site_with_schema("parcels", "grams"));
+    leave_encoded_stray(&eu, &us).await;
+    eu.run("links reset plain --yes").await;
+    assert_eq!(decoded(&eu, "plain.strays").await["json"]["cents"], 7);
 }
 
 #[tokio::test]

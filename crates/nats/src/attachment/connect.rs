@@ -44,9 +44,7 @@ pub(super) async fn connect(
         // The client library would retry forever without giving the reason.
         tls.check().map_err(|reason| AttachError::Client { reason })?;
     }
-    // Our own check of certificates needs the address that was dialed, and also accepts the configured names.
-    options = options.tls_client_config(tls.client_config().as_ref().clone()).verify_discovered_servers_by_ip();
-    options = if tls.is_required { options.require_tls(true) } else { options.tls_optional() };
+    options = options.tls_client_config(tls.client_config().as_ref().clone()).require_tls(tls.is_required);
     if tls.is_first {
         options = options.tls_first();
     }

@@ -9,7 +9,7 @@ import subprocess
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import IO, Any, Self, TypeVar
+from typing import IO, Any, Self
 
 import httpx
 
@@ -24,7 +24,6 @@ READY = "liftbridged ready:"
 # Even without TLS, httpx would load all trusted authorities for each request, which costs more than the request.
 PLAIN_HTTP: dict[str, Any] = {"timeout": DEADLINE, "verify": False}
 
-T = TypeVar("T")
 Argument = str | Path
 # By their names in the manual.
 Settings = dict[str, object]
@@ -37,7 +36,7 @@ def run(*command: Argument, **options: Any) -> bytes:
     return bytes(result.stdout)
 
 
-def wait_until(condition: Callable[[], T], what: str) -> T:
+def wait_until[T](condition: Callable[[], T], what: str) -> T:
     """Returns the first true result of `condition`."""
     start = time.monotonic()
     while not (result := condition()):

@@ -2,12 +2,9 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def wait_at_most(seconds: float, condition: Callable[[], T]) -> T:
+def wait_at_most[T](seconds: float, condition: Callable[[], T]) -> T:
     """Returns the first true result of `condition`, or its last false one."""
     deadline = time.monotonic() + seconds
     while not (result := condition()) and time.monotonic() < deadline:

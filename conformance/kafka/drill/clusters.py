@@ -34,7 +34,7 @@ class Front:
         self.registry = Proxy(cleanup, None)
         self.address = self.brokers[0].address
 
-    def lead_to(self, site: "Site") -> None:
+    def lead_to(self, site: Site) -> None:
         for proxy, target in zip(self.brokers, site.behind_front, strict=True):
             proxy.lead_to(target)
         self.registry.lead_to(site.servers[0].http)

@@ -24,15 +24,15 @@ class Type:
     # Of a decimal.
     precision: int = 0
     scale: int = 0
-    fields: dict[str, "Field"] = field(default_factory=dict)
+    fields: dict[str, Field] = field(default_factory=dict)
     # The branches of a union, or the one type in a list or map.
-    parts: list["Type"] = field(default_factory=list)
+    parts: list[Type] = field(default_factory=list)
 
     @property
     def name(self) -> str:
         return f"{self.kind.title()}{self.number}"
 
-    def walk(self, depth: int = 0) -> Iterator[tuple["Type", int]]:
+    def walk(self, depth: int = 0) -> Iterator[tuple[Type, int]]:
         """This type and all within it, each with its depth."""
         yield self, depth
         for part in [*self.parts, *(it.type for it in self.fields.values())]:
@@ -53,7 +53,7 @@ class Value:
     # A scalar, the `Value` of a union's branch, or a list or dict of `Value`. A record lacks the fields that are null.
     content: Any
 
-    def walk(self, place: Place = ()) -> Iterator[tuple[Place, "Value"]]:
+    def walk(self, place: Place = ()) -> Iterator[tuple[Place, Value]]:
         """This value and all within it. A branch has the place of its union."""
         yield place, self
         if isinstance(self.content, Value):

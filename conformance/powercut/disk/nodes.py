@@ -40,8 +40,8 @@ class Node:
     synced_data: bytearray = field(default_factory=bytearray)
     unsynced_changes: list[Change] = field(default_factory=list)
     # Of a directory.
-    names: dict[str, "Node"] = field(default_factory=dict)
-    synced_names: dict[str, "Node"] = field(default_factory=dict)
+    names: dict[str, Node] = field(default_factory=dict)
+    synced_names: dict[str, Node] = field(default_factory=dict)
 
     def sync(self, step: int) -> None:
         """Keeps the changes that came before the sync began."""

@@ -13,6 +13,8 @@ use super::value::Raw;
 
 /// A larger file is not a configuration.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
+/// The most names and values of a file.
+const NODES_MAX: usize = 250_000;
 
 /// Reads the text of the configuration file.
 pub(crate) fn read(path: &Path) -> io::Result<String> {
@@ -29,7 +31,8 @@ pub(crate) fn read(path: &Path) -> io::Result<String> {
 /// # Errors
 /// If the text is not a valid configuration.
 pub(crate) fn parse(text: &str) -> Result<Vec<(String, Raw)>, Malformed> {
-    let node: Node = serde_saphyr::from_str(text).map_err(|error| Malformed::of(&error, text))?;
+    let options = serde_saphyr::options! { budget: serde_saphyr::budget! { max_nodes: NODES_MAX } };
+    let node: Node = serde_saphyr::from_str_with_options(text, options).map_err(|error| Malformed::of(&error, text))?;
     let mut settings = Vec::new();
     match node {
         Node::Nothing => {}

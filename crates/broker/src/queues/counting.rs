@@ -10,13 +10,14 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use liftbridge_auth::Authorized;
 use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::Queue;
+use liftbridge_partition::Isolation;
 use liftbridge_queues::{DelayedMessages, Head, QueueError, State, StoreAction, Unfinished};
 use liftbridge_types::{LeaderEpoch, LogPosition, StreamName};
 
 use super::seeking::{AT_ONCE, SeekQueue, SeekTo, Target};
 use super::{named_streams, sources};
 use crate::broker::QueueCalls;
-use crate::read::SeekMode;
+use crate::read::{ReaderKind, Seek, SeekMode};
 use crate::reports::CommittedOffsets;
 
 /// The unfinished jobs of one queue before a position in one stream.
@@ -93,12 +94,18 @@ impl QueueCalls<'_> {
         let mut counts = Vec::new();
         for target in targets {
             let log = logs.get(&key_of(&target)).ok_or_else(|| QueueError::unavailable("a partition has no leader"))?;
-            counts.push(self.passed_in(target, *log, &seek.to));
+            counts.push(self.passed_in(target, *log, seek, mode));
         }
         stream::iter(counts).buffered(AT_ONCE).try_collect().await
     }
 
-    async fn passed_in(self, target: Target, log: CommittedOffsets, to: &SeekTo) -> Result<PassedJobs, QueueError> {
+    async fn passed_in(
+        self,
+        target: Target,
+        mut log: CommittedOffsets,
+        seek: &SeekQueue,
+        mode: SeekMode,
+    ) -> Result<PassedJobs, QueueError> {
         let input = &target.input;
         let unused = State { head: Head::new(input.id, LeaderEpoch::default(), input.start), pages: Vec::new() };
         let mut stored = self.ask_store(input.id.queue, StoreAction::Read, vec![unused.clone()]).await?;
@@ -106,13 +113,20 @@ impl QueueCalls<'_> {
         let next_offset = state.head.next_offset;
 
         let partition = input.id.stream_partition.partition;
+        if !seek.queue.settings().reads_committed
+            && target.offset > log.message_end
+            && let Some(agreed) = self.broker.agreed(input.stream.name.as_str())
+        {
+            let to_end = Seek { reader: ReaderKind::Queue(Isolation::ReadUncommitted), to: LogPosition::End, mode };
+            log = self.broker.reading().ends_with_aborted(&agreed, partition, log, to_end).await;
+        }
         let lag_at = |offset| self.node.lag(input.stream.name.as_str(), partition, &log, Some(offset)).unwrap_or(0);
         let unread = lag_at(next_offset).saturating_sub(lag_at(target.offset));
         let jobs = Unfinished { unread, ..Unfinished::among(&state, &(log.start..target.offset)) };
 
         // A move to a recent time leads to the end of an idle stream, and is still a move back. Only an operator who
         // names the end wants an empty queue.
-        let empties = matches!(to, SeekTo::Position(LogPosition::End));
+        let empties = matches!(seek.to, SeekTo::Position(LogPosition::End));
         let is_forward = unread > 0;
         let delayed = if empties || is_forward { DelayedMessages::Skip } else { DelayedMessages::Keep };
         Ok(PassedJobs { target, jobs, delayed })

@@ -254,7 +254,7 @@ impl ReadCalls<'_> {
 
     /// The ends of a log for a reader that passes aborted messages too. No index has the newest of them, so the leader
     /// reads it. If it cannot, or a newer message has arrived, each offset before the last marker may have one.
-    async fn ends_with_aborted(
+    pub(crate) async fn ends_with_aborted(
         self,
         stream: &Stream,
         partition: PartitionId,

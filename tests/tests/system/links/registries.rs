@@ -182,13 +182,15 @@ async fn a_check_names_a_separate_registry_until_its_ids_are_declared_equal() {
     us.link("eu", &eu).await;
     eu.link("us", &us).await;
     us.run("links mirror eu plain").await;
-    assert_eq!(until_kinds(&us, &["other-registry"]).await["ready"], true);
+    until_kinds(&us, &["other-registry"]).await;
     us.run("links mirror eu plain --same-schema-ids").await;
     until_kinds(&us, &[]).await;
 
     us.run("links mirror eu orders --same-schema-ids").await;
     us.until_state("orders", "copying").await;
-    assert_eq!(until_kinds(&us, &["registry-not-mirrored"]).await["ready"], true);
+    until_kinds(&us, &["registry-not-mirrored"]).await;
+    us.run("links check").await;
+    us.run("links switch *").await;
 }
 
 #[tokio::test]

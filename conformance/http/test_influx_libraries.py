@@ -70,14 +70,18 @@ def test_python_influxdb(server):
 
 
 @pytest.mark.parametrize(
-    "library, measurement, more_fields",
-    # `influx` does not escape the measurement, so a comma or a blank there makes a line that no server can read.
-    [("@influxdata/influxdb-client", MEASUREMENT, UNSIGNED), ("influx", 'c=d"e\\f🌧', {})],
+    "library, measurement, texts, more_fields",
+    [
+        ("@influxdata/influxdb-client", MEASUREMENT, TEXTS, UNSIGNED),
+        # `influx` does not escape the measurement, so a comma or a blank there makes a line that no server can read.
+        # It refuses to send a line feed.
+        ("influx", 'c=d"e\\f🌧', {name: text.replace("\n", " ") for name, text in TEXTS.items()}, {}),
+    ],
     ids=["influxdb-client", "influx"],
 )
-def test_javascript(server, library, measurement, more_fields):
-    data = {"measurement": measurement, "tags": TAGS, "texts": TEXTS, "time": str(TIME)}
+def test_javascript(server, library, measurement, texts, more_fields):
+    data = {"measurement": measurement, "tags": TAGS, "texts": texts, "time": str(TIME)}
     node("influx.cjs", library, server.url, data=data)
     # Both libraries take signed integers only as JavaScript numbers.
-    fields = FIELDS | {"signed": 2**53 - 1} | more_fields
+    fields = FIELDS | texts | {"signed": 2**53 - 1} | more_fields
     assert_stored(server, {"measurement": measurement, "tags": TAGS, "fields": fields})

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from brokers import java
 from clients import read, values
-from server import DEADLINE, T, run
+from server import DEADLINE, run
 
 from drill import invoices
 from drill.application import LIBRARIES, PARTITIONS, READERS, Application, Client, Record
@@ -18,7 +18,7 @@ from drill.clusters import Front, Site
 SUITE = Path(__file__).parents[1]
 
 
-def repeated(items: Iterable[T]) -> set[T]:
+def repeated[T](items: Iterable[T]) -> set[T]:
     return {item for item, count in Counter(items).items() if count > 1}
 
 

@@ -19,8 +19,9 @@ fn directory() -> PathBuf {
         return directory.into();
     }
     let test = std::env::current_exe().expect("a test knows its own path");
-    // The test is in `<target>/<profile>/deps/`. The programs are in `<target>/<profile>/`.
-    let directory = test.ancestors().nth(2).expect("tests lie in the target directory").to_path_buf();
+    // The test is somewhere below `<target>/<profile>/build/`. The programs are in `<target>/<profile>/`.
+    let builds = test.ancestors().find(|folder| folder.ends_with("build"));
+    let directory = builds.and_then(|folder| folder.parent()).expect("tests lie in the target directory").to_path_buf();
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut build = Command::new(cargo);
     // With `--workspace` and `--examples`, cargo selects the same features as for `cargo test --workspace`. So no

@@ -40,6 +40,8 @@ pub(crate) fn build(
         }
         Provider::Gcs => {
             let builder = sources.gcs().with_bucket_name(bucket).with_client_options(options).with_retry(once);
+            // As with S3, a request for many deletions can hide its errors. Not every compatible store has it, either.
+            let builder = builder.with_disable_bulk_delete(true);
             builder.with_http_connector(connector).build().map(|it| Arc::new(it) as _)
         }
         Provider::Azure => {

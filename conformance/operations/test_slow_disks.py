@@ -66,8 +66,10 @@ def make_leader(cluster, role):
 
 
 def check_named(name, sick, well, trouble):
-    wait_until(lambda: readiness(sick).status_code == 503, "a server that is not ready")
-    assert f"the disk of the data directory {trouble}" in readiness(sick).text
+    # A hung controller can lose its cluster before it has judged its disk.
+    reason = f"the disk of the data directory {trouble}"
+    wait_until(lambda: reason in readiness(sick).text, "a readiness check that names the disk")
+    assert readiness(sick).status_code == 503
     assert f"the disk {trouble}" in sick.logged()
 
     def is_named_by_health():

@@ -73,10 +73,12 @@ pub(crate) fn known_key<'a>(columns: &'a [DataField], field: &DataField, sibling
         return Some(key_of(column));
     }
     let aliases = Vec::from_iter(field.former_names());
+    // A sibling with a name that this field has given up is a new field, and has no claim to the column.
+    let is_of_sibling = |name: &str| siblings.contains(name) && aliases.iter().all(|alias| *alias != name);
     let is_former_column = |column: &&DataField| {
         aliases.iter().any(|alias| has_name(column, alias))
-            && !siblings.contains(key_of(column))
-            && !column.identity.names.iter().any(|own| siblings.contains(own.as_str()))
+            && !is_of_sibling(key_of(column))
+            && !column.identity.names.iter().any(|own| is_of_sibling(own))
     };
     columns.iter().find(is_former_column).map(key_of)
 }

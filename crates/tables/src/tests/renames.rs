@@ -77,6 +77,14 @@ fn the_version_that_reuses_a_name_may_come_first() {
 }
 
 #[test]
+fn a_field_keeps_its_column_if_its_rename_and_the_reuse_of_its_name_come_together() {
+    let folder = tempfile::tempdir().unwrap();
+    export(folder.path(), &[avro(&["amount"])]);
+    let file = export(folder.path(), &[avro(&["amount"]), avro(&["amount", "cents"])]);
+    assert_eq!(rows(&file), ["amount=2 amount__2=1 _schema_id=1"]);
+}
+
+#[test]
 fn fields_that_swap_their_names_keep_their_columns() {
     let folder = tempfile::tempdir().unwrap();
     export(folder.path(), &[protobuf("Order", "net", 1), protobuf("Order", "gross", 2)]);

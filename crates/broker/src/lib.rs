@@ -170,7 +170,9 @@ pub use links::{
     RegistrySubjects, ReplaysCopy, ReplaysOutcome, SharedLetters,
 };
 pub use long_work::run_long_work;
-pub use mqtt::{HeldSession, KickMqttSession, MessageSource, OpenedSession, SessionSave, TopicError, TopicStream};
+pub use mqtt::{
+    HeldSession, KickMqttSession, LogEnds, MessageSource, OpenedSession, SessionSave, TopicError, TopicStream,
+};
 pub use mqtt_candidates::ProposedCandidate;
 pub use own_streams::AuditStreamError;
 pub use peers::calls::{self, ProposeAnswer, StoredPosition};

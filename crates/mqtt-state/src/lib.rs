@@ -40,7 +40,7 @@ pub use encoding::{DecodeError, decode, encode, encoded_len};
 pub use filter::{Filter, for_each_match};
 pub use message::{Properties, Qos, RoutedMessage, SessionKey, TopicMessage};
 pub use position::{EpochOffset, Epochs, PartitionKey, PartitionOffset, Positions};
-pub use retained::{CandidateId, Finding, ReadTurn, Retained, Search};
+pub use retained::{CandidateId, Finding, ReadTurn, Retained, Search, SearchedCandidate};
 pub use session::{ConnectionId, ServerRun, SessionState};
 pub use sessions::{DueWill, SessionEntry, SessionFormat, Sessions};
 pub use subscriptions::{Overlaps, Subscription, SubscriptionOptions, Subscriptions};

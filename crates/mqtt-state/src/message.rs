@@ -73,6 +73,11 @@ impl SessionKey {
         };
         Some(Self { client_id: text(CLIENT)?, user: text(USER) })
     }
+
+    /// The same, if the record has the retain flag.
+    pub fn of_retaining_publisher(record: &Record) -> Option<Self> {
+        if record.headers.iter().any(|header| header.name == RETAIN) { Self::of_publisher(record) } else { None }
+    }
 }
 
 /// The properties of MQTT 5 that travel from a publisher to its subscribers.
@@ -112,16 +117,6 @@ pub struct RoutedMessage {
     /// Whose share of memory it takes.
     #[serde(with = "crate::encoding::owner")]
     pub owner: Option<Owner>,
-}
-
-impl RoutedMessage {
-    /// Whether a record of its stream is this retained message, or an equal one of the same session.
-    pub fn is_retained_in(&self, record: &Record) -> bool {
-        record.key.as_deref() == Some(self.message.topic.as_bytes())
-            && record.value == self.message.payload
-            && record.headers.iter().any(|header| header.name == RETAIN)
-            && SessionKey::of_publisher(record).as_ref() == Some(&self.publisher)
-    }
 }
 
 impl TopicMessage {

@@ -24,7 +24,7 @@ use liftbridge_commitlog::Record;
 use liftbridge_coordinator::{Effects, Machine, Millis, SharedTable, TableUse};
 
 use self::candidates::Candidates;
-pub use self::candidates::{CandidateId, Finding, Search};
+pub use self::candidates::{CandidateId, Finding, Search, SearchedCandidate};
 pub use self::reading::ReadTurn;
 use self::values::{Location, Value, Values};
 use crate::calls::{MqttAnswer, MqttError, ReadRetained, RetainedRequest};

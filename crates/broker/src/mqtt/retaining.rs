@@ -112,7 +112,7 @@ impl MqttCalls<'_> {
             None => {
                 // An unclean election may have moved the end back.
                 *known.appended.lock() = Offset::ZERO;
-                let end = self.log_end(partition).await.map_err(MqttError::unavailable)?;
+                let end = self.log_ends(partition, None).await.map_err(MqttError::unavailable)?.committed_in_epoch();
                 *told = Some(ToldEnd { at: Instant::now(), end });
                 end
             }

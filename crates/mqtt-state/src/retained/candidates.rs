@@ -37,7 +37,18 @@ pub struct Search {
     /// None of them is before this offset.
     pub start: Offset,
     /// The candidates, oldest first.
-    pub candidates: Vec<(CandidateId, RoutedMessage)>,
+    pub candidates: Vec<SearchedCandidate>,
+}
+
+/// One of the candidates of a search.
+#[derive(Clone, Debug)]
+pub struct SearchedCandidate {
+    /// Its name.
+    pub id: CandidateId,
+    /// Its message.
+    pub routed: RoutedMessage,
+    /// It is not before this offset.
+    pub start: Offset,
 }
 
 /// What a search has found out about a candidate.
@@ -107,7 +118,11 @@ impl Retained {
             let Some(Location { partition, at }) = value.place else { continue };
             let search = searches.entry(partition).or_insert(Search { start: at.offset, candidates: Vec::new() });
             search.start = search.start.min(at.offset);
-            search.candidates.push((id.clone(), value.routed.clone()));
+            search.candidates.push(SearchedCandidate {
+                id: id.clone(),
+                routed: value.routed.clone(),
+                start: at.offset,
+            });
         }
         searches
     }

@@ -320,8 +320,8 @@ fn a_deletion_from_a_gap_removes_an_earlier_candidate_from_that_gap() {
     propose(&mut retained, 2, "on");
     retained.pass_time(5);
     propose(&mut retained, 1, "");
-    for (id, _) in &retained.due_searches(|_| true)[&partition(7, 0)].candidates {
-        retained.on_searched(id, Finding::GapBefore(Offset::MAX), at(3, 5));
+    for candidate in &retained.due_searches(|_| true)[&partition(7, 0)].candidates {
+        retained.on_searched(&candidate.id, Finding::GapBefore(Offset::MAX), at(3, 5));
     }
     assert_eq!(newest(&retained), [""; 0]);
 }

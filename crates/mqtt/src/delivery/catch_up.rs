@@ -3,11 +3,11 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use liftbridge_broker::Fetched;
+use liftbridge_broker::{Fetched, LogEnds};
 use liftbridge_mqtt_state::EpochOffset;
 use liftbridge_types::Offset;
 
-use super::log_ends::{LEADER_CHANGES, LogEnds};
+use super::log_ends::LEADER_CHANGES;
 use super::mailbox::MAILBOX_BYTES_MAX;
 use super::routes::Cover;
 use super::tail::Tail;

@@ -1,11 +1,8 @@
-//! Asks a leader where its log ends, and how much of it is still what a reader has seen.
-//!
-//! After an unclean election, other messages can have the offsets that a session has passed. So a session or a tail
-//! reads only under one leader epoch, and asks this question before it goes on under the next.
+//! Where a partition ends for a session: now, and after a restore.
 
 use std::time::Duration;
 
-use liftbridge_broker::{FetchError, FetchGoal, Fetched, Isolation, MessageSource, StartPosition};
+use liftbridge_broker::{FetchError, FetchGoal, Isolation, LogEnds, MessageSource, StartPosition};
 use liftbridge_mqtt_state::EpochOffset;
 use liftbridge_types::{LeaderEpoch, Offset};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -15,29 +12,9 @@ use super::topic_partition::TopicPartition;
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 pub(super) const LEADER_CHANGES: &str = "its leader is changing";
 
-/// The answer of a leader.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct LogEnds {
-    pub(super) epoch: LeaderEpoch,
-    /// Where a new subscription begins. This is also after the records that an open transaction holds back.
-    pub(super) committed: Offset,
-    /// What the reader has seen before this offset is still there.
-    pub(super) unchanged: Offset,
-}
-
 impl TopicPartition {
     pub(super) async fn ends(&self, seen: Option<EpochOffset>) -> Result<LogEnds, FetchError> {
-        let fetched = self
-            .end_of_epoch(seen.unwrap_or(EpochOffset { epoch: LeaderEpoch::new(u64::MAX), offset: Offset::MAX }))
-            .await?;
-        if fetched.is_damaged {
-            return Err(FetchError::unavailable(
-                &"damage hides what its leader has kept: repair or trim the partition",
-            ));
-        }
-        let epoch = fetched.leader_epoch.filter(|epoch| seen.is_none_or(|it| it.epoch <= *epoch));
-        let epoch = epoch.ok_or_else(|| FetchError::unavailable(&LEADER_CHANGES))?;
-        Ok(LogEnds { epoch, committed: fetched.high_watermark, unchanged: fetched.next })
+        self.broker.mqtt().log_ends(self.key, seen).await
     }
 
     /// Asks again until the deadline.
@@ -62,17 +39,12 @@ impl TopicPartition {
         let epoch = LeaderEpoch::new(self.key.stream.get().saturating_sub(1));
         let first = self.fetch(StartPosition::Earliest, Isolation::ReadUncommitted, FetchGoal::Position).await?.start;
         // The first message usually spares a search of the whole archive.
-        let mut found = self.end_of_epoch(EpochOffset { epoch, offset: first.next() }).await?;
+        let mut found = self.broker.mqtt().end_of_epoch(self.key, EpochOffset { epoch, offset: first.next() }).await?;
         if found.next > first {
-            found = self.end_of_epoch(EpochOffset { epoch, offset: Offset::MAX }).await?;
+            found = self.broker.mqtt().end_of_epoch(self.key, EpochOffset { epoch, offset: Offset::MAX }).await?;
         }
         // The search ends at the start of the log if it finds nothing, and retention may have moved that meanwhile.
         let first = self.fetch(StartPosition::Earliest, Isolation::ReadUncommitted, FetchGoal::Position).await?.start;
         Ok(if found.next > first && !found.is_damaged { found.next } else { Offset::ZERO })
-    }
-
-    async fn end_of_epoch(&self, EpochOffset { epoch, offset }: EpochOffset) -> Result<Fetched, FetchError> {
-        let start = StartPosition::Offset(offset.get().try_into().unwrap_or(i64::MAX));
-        self.fetch(start, Isolation::ReadUncommitted, FetchGoal::EndOfEpoch(epoch)).await
     }
 }

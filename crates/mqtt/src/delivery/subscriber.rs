@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use liftbridge_broker::LogEnds;
 use liftbridge_gate::Caller;
 use liftbridge_mqtt_state::{
     EpochOffset, Epochs, Filter, MqttError, PartitionKey, PartitionOffset, Positions, SessionState, Window,
@@ -17,7 +18,6 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::catch_up::{CatchUp, Found, Outcome, catch_up};
-use super::log_ends::LogEnds;
 use super::mailbox::{Mailbox, ReadPosition};
 use super::router::{Partitions, Router};
 use super::routes::Routes;

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use liftbridge_broker::{FetchError, FetchGoal, Fetched, Record, record_memory_bytes};
+use liftbridge_broker::{FetchError, FetchGoal, Fetched, LogEnds, Record, record_memory_bytes};
 use liftbridge_mqtt_state::{EpochOffset, subject_of};
 use liftbridge_subject_tree::SubjectTree;
 use liftbridge_types::{LeaderEpoch, Offset};
@@ -16,7 +16,6 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, OnceCell, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::log_ends::LogEnds;
 use super::mailbox::{Mailbox, ReadPosition, Route, TailId};
 use super::routes::Cover;
 use super::topic_index::{Block, BlockBuilder, TopicIndex};

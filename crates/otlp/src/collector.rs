@@ -68,7 +68,7 @@ impl Collector {
         let is_url = |uri: &Uri| matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some();
         let uri = address.parse().ok().filter(is_url).ok_or(InvalidCollector::Address)?;
         let header = |(name, value): (String, String)| {
-            let mut value = HeaderValue::try_from(value).ok()?;
+            let mut value = HeaderValue::from_bytes(value.as_bytes()).ok()?;
             value.set_sensitive(true);
             Some((HeaderName::try_from(name).ok()?, value))
         };
@@ -113,6 +113,8 @@ mod tests {
         let collector = Collector::new("http://host", Protocol::Grpc, "authorization=Basic%20secret=, a=b").unwrap();
         assert_eq!(collector.headers["authorization"], "Basic secret=");
         assert!(!format!("{collector:?}").contains("secret"));
+        let collector = Collector::new("http://host", Protocol::Http, "tenant=M%C3%BCller").unwrap();
+        assert_eq!(collector.headers["tenant"].as_bytes(), "Müller".as_bytes());
         assert_eq!(Collector::new("http://host", Protocol::Grpc, "secret"), Err(InvalidCollector::Headers));
     }
 }

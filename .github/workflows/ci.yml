@@ -46,9 +46,6 @@ jobs:
         with:
           distribution: temurin
           java-version: 25
-      - uses: actions/setup-python@v6
-        with:
-          python-version-file: .python-version
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
@@ -57,6 +54,9 @@ jobs:
           git config --global --add safe.directory "${GITHUB_WORKSPACE}"
           apt-get update -qq
           apt-get install -y -qq procps
+          # The builds of setup-python are made for Ubuntu.
+          micromamba create --quiet --yes --prefix /opt/python --channel conda-forge "python=$(cat .python-version)" pip
+          echo /opt/python/bin >>"${GITHUB_PATH}"
           rustup toolchain install
           rustup target add aarch64-apple-darwin x86_64-pc-windows-msvc
       - name: The tag is the version

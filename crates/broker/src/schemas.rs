@@ -87,16 +87,9 @@ impl<'a> SchemaCalls<'a> {
     /// The topic configs about checks that a stream has. `None` if there is no such stream.
     pub fn checks_of(self, _request: &Authorized<()>, stream: &str) -> Option<TopicConfigs> {
         let stream = self.broker.agreed(stream)?;
-        let configs = &stream.overrides.topic_configs;
-        let own = configs.iter().filter(|(name, _)| SchemaSettings::has_config(name));
-        let mut checks = TopicConfigs::from_iter(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        // In the restored copy of a mirror, publishers write with the ids of this cluster's registry.
-        let mut listed = SchemaSettings::of(configs).other_registries;
-        listed.retain(|link| link != SchemaSettings::WHOLE_MIRROR || configs.is_mirror());
-        if !listed.is_empty() {
-            checks.set(SchemaSettings::OTHER_REGISTRIES, &listed.join(" "));
-        }
-        Some(checks)
+        let is_wanted = |name: &str| SchemaSettings::has_config(name) || name == SchemaSettings::OTHER_REGISTRIES;
+        let own = stream.overrides.topic_configs.iter().filter(|(name, _)| is_wanted(name));
+        Some(own.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }
 
     /// The chosen subjects of all streams.

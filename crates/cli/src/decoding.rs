@@ -3,7 +3,8 @@
 use liftbridge_client::{Client, ReceivedMessage};
 use liftbridge_commitlog::empty_means_null;
 use liftbridge_schemas::{
-    DataType, Decoded, DecodedMessage, Decoder, KEY_ID_HEADER, KeyDecoder, OtherRegistries, Part, VALUE_ID_HEADER,
+    DataType, Decoded, DecodedMessage, Decoder, KEY_ID_HEADER, KeyDecoder, OTHER_REGISTRY_HEADER, OtherRegistries,
+    Part, VALUE_ID_HEADER,
 };
 use liftbridge_types::{SchemaSettings, Timestamp, TopicConfigs};
 
@@ -12,6 +13,10 @@ use crate::known_schemas::{KnownSchemas, checks_of};
 
 #[derive(Debug)]
 pub(crate) struct Decoding {
+    client: Client,
+    stream: String,
+    /// That of the client when the stream's checks were read.
+    connection_count: u64,
     values: Decoder,
     keys: KeyDecoder,
     other_registries: OtherRegistries,
@@ -42,6 +47,11 @@ impl<'a> Encoded<'a> {
         self.value.is_empty() && empty_means_null(self.key.is_some(), self.headers.iter().copied())
     }
 
+    /// Whether it is a copy that no setting can make decodable here.
+    pub(crate) fn is_marked_as_of_other_registry(&self) -> bool {
+        self.last_header(OTHER_REGISTRY_HEADER).is_some()
+    }
+
     fn part(&self, bytes: &'a [u8], id_header: &str) -> Part<'a> {
         Part { bytes, header: self.last_header(id_header) }
     }
@@ -53,26 +63,50 @@ impl<'a> Encoded<'a> {
 
 impl Decoding {
     pub(crate) async fn begin(client: &Client, stream: &str) -> Result<Self, Failure> {
+        let connection_count = client.connection_count();
         let settings = checks_of(client, stream).await?.unwrap_or_else(|| SchemaSettings::of(&TopicConfigs::default()));
-        let values = Decoder::of_stream(stream, &settings);
-        let keys = KeyDecoder::of_stream(stream, &settings);
-        let other_registries = OtherRegistries::of_stream(&settings);
-        Ok(Self { values, keys, other_registries, schemas: KnownSchemas::new(client) })
+        Ok(Self {
+            client: client.clone(),
+            stream: stream.to_owned(),
+            connection_count,
+            values: Decoder::of_stream(stream, &settings),
+            keys: KeyDecoder::of_stream(stream, &settings),
+            other_registries: OtherRegistries::of_stream(&settings),
+            schemas: KnownSchemas::new(client),
+        })
     }
 
-    /// Fails if the value has a schema id that only the registry of another cluster can explain.
-    pub(crate) fn check_registry(&self, message: &Encoded<'_>) -> Result<(), String> {
-        let value = message.part(message.value, VALUE_ID_HEADER);
-        self.other_registries.check(value, message.time, |name| message.last_header(name))
+    /// A new connection may lead to another cluster, whose registry has other schemas under the same ids. After a
+    /// failure, the next message tries again.
+    async fn follow_cluster(&mut self) {
+        if self.connection_count != self.client.connection_count()
+            && let Ok(mut renewed) = Self::begin(&self.client, &self.stream).await
+        {
+            std::mem::swap(&mut renewed.schemas, &mut self.schemas);
+            renewed.schemas.expire_all();
+            *self = renewed;
+        }
+    }
+
+    /// Fails if a part has a schema id that only the registry of another cluster can explain.
+    pub(crate) fn check_registry(&self, message: &Encoded<'_>, part: MessagePart) -> Result<(), String> {
+        let part = match (part, message.key) {
+            (MessagePart::Value, _) => message.part(message.value, VALUE_ID_HEADER),
+            (MessagePart::Key, Some(key)) => message.part(key, KEY_ID_HEADER),
+            (MessagePart::Key, None) => return Ok(()),
+        };
+        self.other_registries.check(part, message.time, |name| message.last_header(name))
     }
 
     /// A value without a schema gets a reason.
     pub(crate) async fn decode(&mut self, message: &Encoded<'_>) -> DecodedMessage {
+        self.follow_cluster().await;
         DecodedMessage { key: self.decode_key(message).await, value: self.decode_value(message).await }
     }
 
     /// A value without a schema stays as it is. The schemas tell afterwards whether an obstacle has left a part out.
     pub(crate) async fn decode_if_encoded(&mut self, message: &Encoded<'_>) -> DecodedMessage {
+        self.follow_cluster().await;
         self.schemas.forget_obstacle();
         if self.values.expects_schema(message.part(message.value, VALUE_ID_HEADER)) {
             return self.decode(message).await;
@@ -90,7 +124,7 @@ impl Decoding {
 
     async fn decode_key(&mut self, message: &Encoded<'_>) -> Option<Decoded> {
         let key = message.part(message.key?, KEY_ID_HEADER);
-        self.other_registries.check(key, message.time, |name| message.last_header(name)).ok()?;
+        self.check_registry(message, MessagePart::Key).ok()?;
         let decoder = self.schemas.give_to(|answers| self.keys.for_key(key, answers)).await.ok()??;
         self.schemas.give_to(|answers| decoder.decode(key, answers)).await.ok()
     }
@@ -100,7 +134,7 @@ impl Decoding {
         if !self.values.has_work(value, || message.is_null()) {
             return None;
         }
-        if let Err(reason) = self.check_registry(message) {
+        if let Err(reason) = self.check_registry(message, MessagePart::Value) {
             return Some(Err(reason));
         }
         Some(self.schemas.give_to(|answers| self.values.decode(value, answers)).await)

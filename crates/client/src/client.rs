@@ -64,6 +64,12 @@ impl Client {
         self.router.probe(seed).await
     }
 
+    /// How many connections this client has made so far. After a failover, the same address can lead to another
+    /// cluster. So check again what you remember of the cluster, such as its schemas, when this number has changed.
+    pub fn connection_count(&self) -> u64 {
+        self.router.connection_count()
+    }
+
     pub(crate) fn router(&self) -> &Arc<Router> {
         &self.router
     }

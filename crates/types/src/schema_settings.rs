@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use thiserror::Error;
 
-use crate::TopicConfigs;
+use crate::{Timestamp, TopicConfigs};
 
 /// The most bytes of a subject.
 pub const SCHEMA_SUBJECT_BYTES_MAX: usize = 255;
@@ -133,6 +133,18 @@ impl SchemaSettings {
                 configs.set(config, &subject);
             }
         }
+    }
+
+    /// The new value of [`Self::OTHER_REGISTRIES`] for a mirror that becomes writable at `now`, by a failover or as a
+    /// restored copy. Its later messages have the ids of this cluster. `None` if the value stays.
+    pub fn other_registries_after_mirror(configs: &TopicConfigs, now: Timestamp) -> Option<String> {
+        let mut listed = Self::of(configs).other_registries;
+        if !listed.iter().any(|entry| entry == Self::WHOLE_MIRROR) {
+            return None;
+        }
+        listed.retain(|entry| entry != Self::WHOLE_MIRROR && !entry.starts_with(Self::STORED_BEFORE));
+        listed.insert(0, format!("{}{}", Self::STORED_BEFORE, now.as_nanos()));
+        Some(listed.join(" "))
     }
 
     /// The config with the [`SchemaCheck`] of values.

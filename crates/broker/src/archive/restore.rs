@@ -110,9 +110,11 @@ impl AdminCalls<'_> {
     pub async fn restore(self, request: Authorized<Restore>) -> Result<Restored, ArchiveCallError> {
         let (request, node) = (request.into_request(), Arc::clone(self.node));
         self.broker.check_level(ARCHIVE_LEVEL)?;
-        let plan = Plan::make(&node, request).await?;
+        let mut plan = Plan::make(&node, request).await?;
         plan.streams.iter().try_for_each(|planned| self.broker.check_hides_strays(&planned.stream))?;
-        let (mut schemas, mut restored) = (Schemas::plan(self.broker, &plan).await?, plan.described());
+        let mut schemas = Schemas::plan(self.broker, &plan).await?;
+        schemas.mark_other_ids(self.broker, &mut plan);
+        let mut restored = plan.described();
         restored.notes.append(&mut schemas.notes);
         if !plan.request.is_trial {
             let carried_out = tokio::spawn(async move { carry_out(&node, &plan, schemas).await }).await;

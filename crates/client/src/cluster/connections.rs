@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
@@ -118,6 +119,7 @@ const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
 pub(crate) struct Connections {
     channels: Mutex<HashMap<Address, Arc<SharedChannel>>>,
     connector: Connector,
+    made_count: Arc<AtomicU64>,
     headers: Headers,
     /// Where credentials may go.
     safe: Reach,
@@ -137,6 +139,7 @@ impl Connections {
         Ok(Self {
             channels: Mutex::default(),
             connector: Connector::new(tls_config, limits.connect_timeout, TCP_KEEPALIVE),
+            made_count: Arc::default(),
             headers,
             safe,
             is_encrypted: tls.is_some(),
@@ -165,6 +168,11 @@ impl Connections {
         if is_bound { self.safe } else { Reach::All }
     }
 
+    /// How many connections over the network were made so far.
+    pub(crate) fn made_count(&self) -> u64 {
+        self.made_count.load(Ordering::Relaxed)
+    }
+
     fn channel(&self, address: &Address) -> Result<Arc<SharedChannel>, ConnectError> {
         let mut channels = self.channels.lock();
         let channel = match channels.get(address) {
@@ -186,7 +194,11 @@ impl Connections {
             let endpoint = self.endpoint(address)?;
             return Ok(Arc::new_cyclic(|channel| {
                 let settings = WatchSettings::new(address.clone(), channel.clone(), &self.limits);
-                let watch = move |stream| TokioIo::new(SilenceWatch::new(stream, settings));
+                let made_count = Arc::clone(&self.made_count);
+                let watch = move |stream| {
+                    made_count.fetch_add(1, Ordering::Relaxed);
+                    TokioIo::new(SilenceWatch::new(stream, settings))
+                };
                 AssertUnwindSafe(endpoint.connect_with_connector_lazy(self.connector.clone().map_response(watch)))
             }));
         };

@@ -77,6 +77,10 @@ impl Router {
         }
     }
 
+    pub(crate) fn connection_count(&self) -> u64 {
+        self.connections.made_count()
+    }
+
     pub(crate) fn limits(&self) -> &Limits {
         &self.limits
     }

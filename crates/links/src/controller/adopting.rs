@@ -285,7 +285,7 @@ impl Links {
     /// Refuses a stream with a schema check unless both clusters use one registry. In another registry, the ids in its
     /// messages would mean other schemas.
     pub(crate) fn check_schemas(&self, theirs: &SettingOverrides, matched: MatchedStream<'_>) -> Result<(), LinkError> {
-        let is_checked = theirs.topic_configs.iter().any(|(name, _)| SchemaSettings::has_config(name));
+        let is_checked = SchemaSettings::of(&theirs.topic_configs).is_on();
         let registry = self.local().schema_registry();
         if !is_checked
             || matched.options.ignores_schemas

@@ -14,21 +14,26 @@ use crate::registry_kind::RegistryKind;
 use crate::stored::{Link, Stream};
 
 impl Links {
-    /// Whether an id certainly means another schema in the source. An outside registry may be the other cluster's own
-    /// one, or one registry under two addresses.
+    /// Whether the source has given out ids that may mean other schemas here.
     pub(crate) fn has_other_registry(&self, source: &SourceDescription) -> bool {
-        source.registry_identity.is_some() && self.gives_ids_apart_from(source)
+        let is_outside = RegistryKind::of(&source.schema_registry) == RegistryKind::Outside;
+        (is_outside || source.registry_identity.is_some()) && self.gives_ids_apart_from(source)
     }
 
-    /// Whether this cluster has given out ids that mean other schemas in the source, now or once it has a registry.
+    /// Whether this cluster has given out ids that may mean other schemas in the source, now or once it has a registry.
     pub(crate) fn has_ids_unknown_to(&self, source: &SourceDescription) -> bool {
-        self.stream(SCHEMAS.name).is_some() && self.gives_ids_apart_from(source)
+        let is_outside = RegistryKind::of(&self.local().schema_registry()) == RegistryKind::Outside;
+        (is_outside || self.stream(SCHEMAS.name).is_some()) && self.gives_ids_apart_from(source)
     }
 
+    /// Two addresses may lead to one registry, but only an operator can know that, and says it by `--same-schema-ids`.
     fn gives_ids_apart_from(&self, source: &SourceDescription) -> bool {
-        RegistryKind::of(&source.schema_registry) == RegistryKind::Own
-            && RegistryKind::of(&self.local().schema_registry()) == RegistryKind::Own
-            && !self.shares_registry_with(source)
+        let own = self.local().schema_registry();
+        match (RegistryKind::of(&own), RegistryKind::of(&source.schema_registry)) {
+            (RegistryKind::None, _) | (_, RegistryKind::None) => false,
+            (RegistryKind::Own, RegistryKind::Own) => !self.shares_registry_with(source),
+            (RegistryKind::Outside, _) | (_, RegistryKind::Outside) => own != source.schema_registry,
+        }
     }
 
     /// Adds to `changes` what a mirror needs, given its `present` settings.
@@ -78,12 +83,9 @@ impl Links {
 
     /// Adds to `changes` what a stream needs when it stops being a mirror. Its new messages have this cluster's ids.
     pub(crate) fn mark_ids_of_former_mirror(&self, present: &SettingOverrides, changes: &mut SettingOverrides) {
-        let mut wanted = listed_in(present);
-        if wanted.remove(SchemaSettings::WHOLE_MIRROR) {
-            wanted.retain(|listed| !listed.starts_with(SchemaSettings::STORED_BEFORE));
-            wanted.insert(format!("{}{}", SchemaSettings::STORED_BEFORE, self.local().now().as_nanos()));
+        if let Some(text) = SchemaSettings::other_registries_after_mirror(&present.topic_configs, self.local().now()) {
+            changes.topic_configs.set(SchemaSettings::OTHER_REGISTRIES, &text);
         }
-        self.set_listed(&wanted, present, changes);
     }
 
     fn set_listed(&self, wanted: &BTreeSet<String>, present: &SettingOverrides, changes: &mut SettingOverrides) {
@@ -109,9 +111,5 @@ fn listed_in(settings: &SettingOverrides) -> BTreeSet<String> {
 
 /// The messages with other ids that the source has copied itself.
 fn listed_by(theirs: &SourceStream) -> BTreeSet<String> {
-    let mut listed = listed_in(&decode_settings(&theirs.settings).unwrap_or_default());
-    if theirs.source_cluster.is_empty() {
-        listed.remove(SchemaSettings::WHOLE_MIRROR);
-    }
-    listed
+    listed_in(&decode_settings(&theirs.settings).unwrap_or_default())
 }

@@ -1,5 +1,6 @@
 //! A schema's id is only read with the registry that gave it.
 
+use liftbridge_tests::admin::admin_offline;
 use liftbridge_tests::server::Options;
 use serde_json::{Value, json};
 
@@ -221,6 +222,119 @@ async fn a_restored_registry_is_no_mirror_of_its_original() {
     add_stream_with_schema(&eu, "parcels", "grams").await;
     us.link("eu", &eu).await;
     us.assert_refuses("links mirror eu parcels", "two registries").await;
+}
+
+#[tokio::test]
+async fn the_restored_copy_of_a_mirror_decodes_only_its_new_messages() {
+    let store = Store::new();
+    let (eu, us) = tokio::join!(site_with_schema("orders", "cents"), store.start_site());
+    add_stream_with_schema(&us, "parcels", "grams").await;
+    us.link("eu", &eu).await;
+    us.run("links mirror eu orders --ignore-schemas").await;
+    assert_is_not_decoded(&us, "orders").await;
+    us.run("backup create monday").await;
+    us.server.kill().await;
+
+    let restored = store.start_site().await;
+    store.restore(&restored, "").await;
+    assert_is_not_decoded(&restored, "orders").await;
+    restored.run("streams alter orders --schema-check off").await;
+    let local = super::messages(&restored.client, "parcels").await.remove(0).value;
+    restored.client.publish_acked("orders", liftbridge_client::Outgoing::new(local)).await.unwrap();
+    restored.until_output("subscribe orders --decode --values", r#"{"grams":7}"#).await;
+}
+
+#[tokio::test]
+async fn a_mount_and_a_restore_without_their_schemas_are_not_decoded_with_this_registry() {
+    let store = Store::new();
+    let (eu, us) = tokio::join!(store.start_site(), site_with_schema("parcels", "grams"));
+    add_stream_with_schema(&eu, "orders", "cents").await;
+    eu.run("streams alter orders --tiered true").await;
+    eu.run("archive upload").await;
+    eu.run("backup create monday").await;
+    us.run(&format!("streams mount orders --from {} --as mounted", store.url())).await;
+    assert_is_not_decoded(&us, "mounted").await;
+    us.run("streams alter mounted --same-schema-ids").await;
+    assert_eq!(decoded(&us, "mounted").await["json"]["grams"], 7);
+    store.restore(&us, "--copy --ignore-schemas").await;
+    assert_is_not_decoded(&us, "orders").await;
+}
+
+#[tokio::test]
+async fn a_check_that_is_off_does_not_keep_a_stream_from_being_mirrored() {
+    let (eu, us) = tokio::join!(site_with_schema("orders", "cents"), site_with_schema("parcels", "grams"));
+    eu.run("streams alter orders --schema-check off").await;
+    us.link("eu", &eu).await;
+    us.run("links mirror eu orders").await;
+    assert_is_not_decoded(&us, "orders").await;
+}
+
+#[tokio::test]
+async fn the_ids_of_an_outside_registry_are_not_decoded_with_the_own_one() {
+    let (registry, us) = tokio::join!(site_with_schema("orders", "cents"), site_with_schema("parcels", "grams"));
+    let config = format!("schemas.registry: http://{}", registry.server.http);
+    let eu = Site::start_with(Options::default().with_config(&config)).await;
+    eu.run("streams create plain").await;
+    let encoded = super::messages(&registry.client, "orders").await.remove(0).value;
+    eu.client.publish_acked("plain", liftbridge_client::Outgoing::new(encoded)).await.unwrap();
+    us.link("eu", &eu).await;
+    us.run("links mirror eu plain").await;
+    assert_is_not_decoded(&us, "plain").await;
+}
+
+/// The command line of a worker that decodes this many jobs of `billing`, and prints them.
+fn decoding_worker<'a>(address: &'a str, count: &'a str) -> [&'a str; 10] {
+    ["--address", address, "queues", "work", "billing", "--decode", "--count", count, "--exec", "cat"]
+}
+
+#[tokio::test]
+async fn a_worker_whose_address_leads_to_another_cluster_decodes_with_the_registry_there() {
+    let (eu, us) = tokio::join!(site_with_schema("orders", "cents"), site_with_schema("orders", "grams"));
+    for site in [&eu, &us] {
+        site.run("queues create billing --streams orders").await;
+    }
+    let front = super::Proxy::to(eu.server.grpc).await;
+    let address = front.address.to_string();
+    let worker = decoding_worker(&address, "2");
+    let moving = async {
+        let acked = async || eu.client.describe_queue("billing").await.unwrap().partitions[0].oldest.get();
+        until(acked, |count| *count == 1).await;
+        eu.server.kill().await;
+        front.set_target(us.server.grpc);
+    };
+    let (worked, ()) = tokio::join!(admin_offline(&worker), moving);
+    assert_eq!(worked.stdout, r#"{"cents":7}{"grams":7}"#, "{worked:?}");
+}
+
+#[tokio::test]
+async fn a_job_with_an_id_of_another_registry_waits_for_the_operator_without_losing_attempts() {
+    let (eu, us) = tokio::join!(site_with_schema("orders", "cents"), site_with_schema("local", "cents"));
+    us.link("eu", &eu).await;
+    us.run("links mirror eu orders --ignore-schemas").await;
+    assert_is_not_decoded(&us, "orders").await;
+    us.run("queues create billing --streams orders --tries 1").await;
+    let address = us.server.grpc.to_string();
+    let worker = decoding_worker(&address, "1");
+    let mending = async {
+        let next = async || us.client.describe_queue("billing").await.unwrap().partitions[0].backlog;
+        until(next, |backlog| *backlog == Some(0)).await;
+        us.run("links mirror eu orders --same-schema-ids").await;
+    };
+    let (worked, ()) = tokio::join!(admin_offline(&worker), mending);
+    assert_eq!(worked.stdout, r#"{"cents":7}"#, "{worked:?}");
+}
+
+#[tokio::test]
+async fn an_export_stops_at_a_key_of_another_registry() {
+    let (eu, us) = tokio::join!(site_with_schema("orders", "cents"), site_with_schema("parcels", "grams"));
+    eu.run("streams create plain").await;
+    let encoded = super::messages(&eu.client, "orders").await.remove(0).value;
+    eu.client.publish_acked("plain", liftbridge_client::Outgoing::new("text").key(encoded)).await.unwrap();
+    us.link("eu", &eu).await;
+    us.run("links mirror eu plain").await;
+    us.until_values("plain", "text").await;
+    let export = format!("export plain --to {}", us.directory.path().join("table").display());
+    us.assert_refuses(&export, "belongs to the registry").await;
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ impl Store {
         format!("storage.tiered.remote: {{type: local, path: '{}'}}", self.0.path().display())
     }
 
-    fn url(&self) -> String {
+    pub(super) fn url(&self) -> String {
         format!("file://{}", self.0.path().display())
     }
 

@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use liftbridge_metadata_raft::{ArchiveLocation, Catalogue, CataloguedStream};
 use liftbridge_tiered_storage::{Archives, Folder};
-use liftbridge_types::{ArchivePointer, SettingOverrides, StreamName, Subject, Timestamp, TopicConfigs, matches_name};
+use liftbridge_types::{
+    ArchiveId, ArchivePointer, SchemaSettings, SettingOverrides, StreamName, Subject, Timestamp, TopicConfigs,
+    matches_name,
+};
 
 use super::source::{EffectOnArchive, Wanted, choose_cluster};
 use super::state::{Origin, State};
@@ -104,6 +107,10 @@ impl Plan {
         Ok(())
     }
 
+    pub(super) fn is_of_own_archive(&self, node: &Node) -> bool {
+        self.archives.own_id() == ArchiveId::of_cluster(node.member.metadata.state().cluster_id())
+    }
+
     /// Whether the request is for the rights too.
     pub(super) fn restores_rights(&self) -> bool {
         let Restore { mode, streams, rename, .. } = &self.request;
@@ -183,7 +190,7 @@ impl Plan {
         if let Some(rename) = &self.request.rename {
             let name = rename.replace('%', old_name.as_str());
             definition.name = StreamName::new(&name).map_err(|error| Refused(format!("--as: {error}")))?;
-            liftbridge_types::SchemaSettings::keep_subjects(&mut definition.overrides.topic_configs, old_name.as_str());
+            SchemaSettings::keep_subjects(&mut definition.overrides.topic_configs, old_name.as_str());
             // On the old subject it would get a copy of every new message of the old stream.
             match Subject::new(&name) {
                 Ok(subject) => (definition.subject, definition.group) = (subject, None),

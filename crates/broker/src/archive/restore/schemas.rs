@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use liftbridge_auth::Authorized;
-use liftbridge_metadata_raft::SCHEMAS_LEVEL;
+use liftbridge_metadata_raft::{LINK_VERSIONS_LEVEL, SCHEMAS_LEVEL};
 use liftbridge_schemas::{Change, Code, Registry};
 use liftbridge_types::SchemaSettings;
 use liftbridge_types::internal_streams::SCHEMAS;
@@ -23,6 +23,8 @@ const NAMED_IDS_MAX: usize = 20;
 pub(super) struct Schemas {
     /// `None` = nothing is stored.
     old: Option<Arc<Registry>>,
+    /// Whether this cluster's registry has, or may get, other schemas under the ids of the old one.
+    has_other_ids: bool,
     /// What the operator has to know.
     pub(super) notes: Vec<String>,
 }
@@ -41,13 +43,12 @@ impl Schemas {
             // The old cluster goes on giving out ids, so no copy of them would stay right.
             let note = "a mount brings no schemas: decode its messages with the registry of their own cluster";
             let notes = if checked.is_some() { vec![note.to_owned()] } else { Vec::new() };
-            return Ok(Self { old: None, notes });
+            let has_mirror = broker.agreed(SCHEMAS.name).is_some_and(|own| own.overrides.topic_configs.is_mirror());
+            let has_other_ids = !has_mirror || obstacle(broker, &old_registry(plan).await?).await?.is_some();
+            return Ok(Self { old: None, has_other_ids, notes });
         }
 
-        let mut old = Registry::default();
-        for (key, value) in &read_schemas(plan).await? {
-            old.apply(key, value);
-        }
+        let old = old_registry(plan).await?;
         let has_losses = !plan.archives.losses(std::slice::from_ref(stream)).await?.incomplete.is_empty();
         let lack = "records of `__schemas` are lost or cannot be read, so some messages may lack their schemas";
         let mut notes = Vec::new();
@@ -55,10 +56,12 @@ impl Schemas {
             notes.push(lack.to_owned());
         }
         if old.schema_count() == 0 {
-            return Ok(Self { old: None, notes });
+            return Ok(Self { notes, ..Self::default() });
         }
 
-        let reason = match (obstacle(broker, &old).await?, checked) {
+        let obstacle = obstacle(broker, &old).await?;
+        let has_other_ids = obstacle.is_some() || !plan.is_of_own_archive(&broker.node);
+        let reason = match (obstacle, checked) {
             (Some(obstacle), Some(name)) if !plan.request.ignores_schemas => {
                 return Err(Refused(format!(
                     "stream `{name}` is checked against schemas, and those of the archive cannot be restored: \
@@ -72,11 +75,29 @@ impl Schemas {
                     "the registry gets the schemas of the archive with their ids: {}",
                     old.schema_count()
                 ));
-                return Ok(Self { old: Some(Arc::new(old)), notes });
+                return Ok(Self { old: Some(Arc::new(old)), has_other_ids: false, notes });
             }
         };
-        notes.push(format!("the schemas are left out, so messages may be decoded wrongly or not at all: {reason}"));
-        Ok(Self { old: None, notes })
+        notes.push(format!("the schemas are left out, so this cluster may not decode the messages: {reason}"));
+        Ok(Self { old: None, has_other_ids, notes })
+    }
+
+    /// Marks the planned messages whose ids are of another registry, so that no reader decodes them with this one.
+    pub(super) fn mark_other_ids(&self, broker: &Broker, plan: &mut Plan) {
+        let marks_all = self.has_other_ids && broker.check_level(LINK_VERSIONS_LEVEL).is_ok();
+        let now = broker.node.replicas.clock.now();
+        for Planned { stream, .. } in &mut plan.streams {
+            let configs = &mut stream.definition.overrides.topic_configs;
+            if marks_all {
+                configs.set(SchemaSettings::OTHER_REGISTRIES, SchemaSettings::WHOLE_MIRROR);
+            }
+            // Only a mount stays read-only. The new messages of other streams have the ids of this cluster.
+            if !plan.request.mode.is_mount()
+                && let Some(text) = SchemaSettings::other_registries_after_mirror(configs, now)
+            {
+                configs.set(SchemaSettings::OTHER_REGISTRIES, &text);
+            }
+        }
     }
 
     /// Adds the schemas that this cluster lacks.
@@ -88,6 +109,14 @@ impl Schemas {
             .map(drop)
             .map_err(|error| Refused(format!("the restore has stopped at the schemas: {error}. Repeat the command")))
     }
+}
+
+async fn old_registry(plan: &Plan) -> Result<Registry, ArchiveCallError> {
+    let mut old = Registry::default();
+    for (key, value) in &read_schemas(plan).await? {
+        old.apply(key, value);
+    }
+    Ok(old)
 }
 
 /// Why this cluster cannot take the old schemas.

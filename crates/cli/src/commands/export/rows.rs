@@ -103,7 +103,9 @@ impl<'a> Rows<'a> {
     /// Fails if the schema is out of reach. The message would stay undecoded in its file for good.
     async fn decode(&mut self, message: &Encoded<'_>) -> Result<DecodedMessage, Failure> {
         if !self.allows_other_registry {
-            self.decoding.check_registry(message).map_err(Failure::IdOfOtherRegistry)?;
+            for part in [MessagePart::Value, MessagePart::Key] {
+                self.decoding.check_registry(message, part).map_err(Failure::IdOfOtherRegistry)?;
+            }
         }
         if self.types.len() >= TYPES_MAX {
             self.types.clear();

@@ -7,7 +7,7 @@ use liftbridge_client::{Client, ReceivedMessage};
 use liftbridge_schemas::DecodedMessage;
 use tokio::sync::Mutex;
 
-use crate::decoding::{Decoding, Encoded};
+use crate::decoding::{Decoding, Encoded, MessagePart};
 use crate::message_view::MessageView;
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -19,9 +19,9 @@ pub(super) enum InputForm {
 }
 
 pub(super) enum NoInput {
-    /// The value does not fit its schema, or the registry refuses to give that.
+    /// The value does not fit its schema, or names none that exists.
     Undecodable(String),
-    /// No server answers, which is not the fault of the message.
+    /// Its schema is out of reach, which is not the fault of the message.
     Outage(String),
 }
 
@@ -71,7 +71,12 @@ impl Decoders {
                 .await
                 .map_err(|error| NoInput::Outage(error.to_string()))?,
         };
-        let decoded = decoding.decode_if_encoded(&Encoded::of(message)).await;
+        let encoded = Encoded::of(message);
+        let decoded = decoding.decode_if_encoded(&encoded).await;
+        // An operator can mend that. If it cost attempts, the whole backlog would become dead letters.
+        if !encoded.is_marked_as_of_other_registry() {
+            decoding.check_registry(&encoded, MessagePart::Value).map_err(NoInput::Outage)?;
+        }
         match (decoding.schemas.obstacle(), &decoded.value) {
             (Some(_), Some(Err(reason))) => Err(NoInput::Outage(reason.clone())),
             (Some(error), _) => Err(NoInput::Outage(error.to_string())),

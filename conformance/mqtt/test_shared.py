@@ -83,6 +83,25 @@ def test_a_link_neither_copies_the_queue_nor_stops_it_at_a_failover(server, stan
     assert worker.payloads(1) == standby_worker.payloads(1) == ["after"]
 
 
+def test_a_link_is_not_ready_while_a_failover_would_lose_jobs_of_a_shared_subscription(server, standby, connect):
+    connect(server, "worker", keep=HOUR).subscribe(JOBS).vanish()
+    connect(server).publish("jobs/a", *numbered(3))
+    standby.admin("links", "mirror", "plant", "mqtt")
+    wait_until(lambda: len(standby.values("mqtt")) == 3, "the copies")
+
+    def check():
+        return standby.try_admin("links", "check")
+
+    assert check().returncode == 1
+    assert f"`{JOBS}` of the source is not copied, so it would lose up to 3 jobs" in check().stdout
+    assert "--force" in standby.try_admin("links", "switch", "mqtt").stderr
+
+    connect(standby).subscribe(JOBS)
+    assert "began here after up to 3 unfinished jobs" in check().stdout
+    assert connect(server, "worker", keep=HOUR).payloads(3) == numbered(3)
+    wait_until(lambda: check().returncode == 0, "a ready link")
+
+
 def test_a_pattern_does_not_publish_stray_dead_letters(server, standby, connect):
     # The session keeps the queue from being deleted after the restart.
     connect(server, "worker", keep=HOUR).subscribe(JOBS)

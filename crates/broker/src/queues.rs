@@ -40,7 +40,7 @@ use std::sync::Arc;
 use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{LogIndex, QUEUES_LEVEL, Queue, QueuedStream};
 use liftbridge_queues::{QueueError, StateId, StreamPartition, failed_stream};
-use liftbridge_types::{BrokerId, NAME_BYTES_MAX, Offset};
+use liftbridge_types::{BrokerId, NAME_BYTES_MAX, Offset, PartitionId};
 
 pub use counting::UnfinishedJobs;
 pub use definitions::{PutQueue, PutQueueMode, QueuePlan, RemoveQueue, StreamsChange};
@@ -72,6 +72,25 @@ struct InputPartition {
     partition: Arc<LocalPartition>,
     /// Where the queue begins there.
     start: Offset,
+}
+
+impl InputPartition {
+    fn all_of(
+        stream: &Arc<LocalStream>,
+        queue: &Queue,
+        generation: u64,
+        start_in: impl Fn(PartitionId) -> Offset,
+    ) -> impl Iterator<Item = Self> {
+        stream.partitions.iter().map(move |partition| {
+            let stream_partition = StreamPartition { stream: stream.id, partition: partition.route().partition };
+            Self {
+                id: StateId { queue: queue.id, generation, stream_partition },
+                stream: Arc::clone(stream),
+                partition: Arc::clone(partition),
+                start: start_in(stream_partition.partition),
+            }
+        })
+    }
 }
 
 impl QueueCalls<'_> {
@@ -133,15 +152,8 @@ impl QueueCalls<'_> {
         let mut all = Vec::new();
         for (name, queued) in sources(queue) {
             let Some(stream) = self.node.replicas.streams.get(name) else { continue };
-            all.extend(stream.partitions.iter().map(|partition| {
-                let stream_partition = StreamPartition { stream: stream.id, partition: partition.route().partition };
-                InputPartition {
-                    id: StateId { queue: queue.id, generation: queued.generation, stream_partition },
-                    stream: Arc::clone(&stream),
-                    partition: Arc::clone(partition),
-                    start: queued.start_in(stream_partition.stream, stream_partition.partition),
-                }
-            }));
+            let start_in = |partition| queued.start_in(stream.id, partition);
+            all.extend(InputPartition::all_of(&stream, queue, queued.generation, start_in));
         }
         all
     }

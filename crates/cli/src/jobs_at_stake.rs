@@ -136,7 +136,7 @@ impl<'a> JobsAtStake<'a> {
 
         let consequence = match limits.shorter_age {
             Some(age) if too_old.is_some() && !limits.may_remove_any => {
-                format!("that will be removed unless they run within {} of being stored", readable_duration(age))
+                format!("that will be removed if still unfinished {} after being stored", readable_duration(age))
             }
             _ => "that the new settings can remove before they run".to_owned(),
         };

@@ -337,11 +337,7 @@ impl Caller {
         before: LogPosition,
     ) -> Result<Vec<UnfinishedJobs>, QueueRefusal> {
         let asked = self.ask(Need::on(Action::FetchMetadata, stream))?;
-        let mut counts = Vec::new();
-        for seek in broker.queues().seeks_past(stream, partition, before) {
-            counts.extend(broker.queues().count_jobs(&asked, &seek).await?);
-        }
-        Ok(counts)
+        Ok(broker.queues().count_jobs_in(&asked, stream, partition, before).await?)
     }
 
     /// Whether the client may learn that a queue exists.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, TryStreamExt};
 use liftbridge_commitlog::{BATCH_BYTES_MAX, Batch};
-use liftbridge_proto::v1::{CopyPiece, CopyRequest, CopyStored, CopyWant};
+use liftbridge_proto::v1::{CopyPiece, CopyRequest, CopyStop, CopyStored, CopyWant};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
@@ -294,7 +294,7 @@ impl Receiver {
     /// Takes in one answer of the source. A slot gets a piece only when its last part has arrived.
     fn on_piece(&mut self, mut piece: CopyPiece) -> Result<(), CopyStatus> {
         // The source would refuse all further wants of this call, even if the same password works again.
-        if let Some(stop) = piece.stop.take_if(|stop| stop.detail.contains(LOGIN_ENDED)) {
+        if let Some(stop) = piece.stop.take_if(|stop| has_login_ended(stop)) {
             return Err(stop.into());
         }
 
@@ -325,4 +325,9 @@ impl Receiver {
         }
         Ok(())
     }
+}
+
+/// A source of release 0.1.3 says it only in words.
+fn has_login_ended(stop: &CopyStop) -> bool {
+    stop.has_login_ended || stop.detail.contains(LOGIN_ENDED)
 }

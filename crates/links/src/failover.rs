@@ -4,6 +4,8 @@
 mod checks;
 mod own_positions;
 pub(crate) mod plan;
+mod queue_streams;
+mod shared_subscriptions;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -95,7 +95,8 @@ struct Round<'a> {
 impl From<CopyStop> for CopyStatus {
     fn from(stop: CopyStop) -> Self {
         let status = State::from_name(&stop.state).because(format_args!("{:.1024}", stop.detail));
-        if stop.detail == PAUSED_IN_SOURCE { status.caused_by_user() } else { status }
+        // A source of release 0.1.3 says it only in words.
+        if stop.is_paused || stop.detail == PAUSED_IN_SOURCE { status.caused_by_user() } else { status }
     }
 }
 

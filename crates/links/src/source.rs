@@ -11,7 +11,7 @@ use liftbridge_boxed::boxed;
 use liftbridge_broker::{LinkError, LinkRefusal, own_streams_of};
 use liftbridge_gate::{Caller, Need};
 use liftbridge_metadata_raft::encode_settings;
-use liftbridge_proto::v1::{DemoteRequest, DescribeSourceRequest, SourceDescription, SourceStream};
+use liftbridge_proto::v1::{DemoteRequest, DescribeSourceRequest, SourceDescription, SourceQueue, SourceStream};
 use liftbridge_types::internal_streams::SCHEMAS;
 use liftbridge_types::{StreamName, matches_name};
 
@@ -72,6 +72,7 @@ impl Links {
         let wanted = wanted.map_err(|full| LinkRefusal::Overloaded.because(full))?;
         let wanted = BTreeSet::from_iter(wanted.iter().map(ToString::to_string));
         let uses_schemas = if request.asks_about_schemas { Some(self.uses_own_registry(&wanted).await) } else { None };
+        let queues = self.queues_of_several_streams(caller, &wanted);
         let mut streams = self.source_streams(caller, wanted);
         if request.with_ends {
             self.add_ends(&mut streams).await;
@@ -89,6 +90,7 @@ impl Links {
                 .unwrap_or_default(),
             time: self.local().check_failover_level().is_ok().then(|| self.local().now().as_nanos()),
             streams,
+            queues,
             lacks_link_to_caller: !request.cluster_id.is_empty() && !self.can_copy_from(&request.cluster_id).await,
         })
     }
@@ -134,6 +136,22 @@ impl Links {
         all
     }
 
+    /// A failover of only some of its streams would split such a queue.
+    fn queues_of_several_streams(&self, caller: &Caller, streams: &BTreeSet<String>) -> Vec<SourceQueue> {
+        let mut described = Vec::new();
+        for queue in self.local().copied_queues(streams) {
+            let own_streams = own_streams_of(&queue);
+            let mut inputs = Vec::from_iter(queue.streams.keys().map(StreamName::to_string));
+            inputs.retain(|name| {
+                !own_streams.contains(name) && self.stream(name).is_some_and(|it| it.stored.mirrored.is_none())
+            });
+            if inputs.len() > 1 && caller.may(Need::on(Action::DescribeConsumerGroups, queue.name.as_str())) {
+                described.push(SourceQueue { name: queue.name.to_string(), streams: inputs });
+            }
+        }
+        described
+    }
+
     /// Fails until this server is ready, and the cluster has the feature level for links.
     pub(crate) fn check_ready(&self) -> Result<(), LinkError> {
         self.broker.ready().map_err(LinkError::Unavailable)?;
@@ -175,6 +193,8 @@ impl Links {
             moved_queues: stream.stored.moved_queues.clone(),
             rival_cluster: stream.stored.rival.as_ref().map(|it| it.cluster_id.clone()).unwrap_or_default(),
             gaps,
+            is_paused: stream.agreed.partitions.iter().any(|it| it.paused && !it.paused_itself),
+            is_readonly: stream.agreed.partitions.iter().any(|it| it.readonly),
             ..SourceStream::default()
         }
     }

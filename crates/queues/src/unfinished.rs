@@ -2,7 +2,7 @@
 
 use std::ops::{AddAssign, Range};
 
-use liftbridge_types::Offset;
+use liftbridge_types::{Offset, Timestamp};
 
 use crate::calls::DelayedMessages;
 use crate::offset_set::OffsetSet;
@@ -54,5 +54,14 @@ impl AddAssign for Unfinished {
         self.pending += other.pending;
         self.blocked += other.blocked;
         self.delayed += other.delayed;
+    }
+}
+
+impl State {
+    /// When its last delayed message is due.
+    pub fn latest_due(&self) -> Option<Timestamp> {
+        let with_delayed = self.pages.iter().map(|page| &page.deferred).filter(|it| it.delayed.count() > 0);
+        let millis = with_delayed.map(|deferred| deferred.latest_due).max()?;
+        Some(Timestamp::from_nanos(millis.saturating_mul(1_000_000)))
     }
 }

@@ -9652,6 +9652,7 @@ pub struct UnfinishedJobs {
     /// Empty if the caller may not describe it.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
+    /// In the queue's dead letter stream, the jobs are the letters that wait for a replay.
     #[prost(string, tag = "2")]
     pub stream: ::prost::alloc::string::String,
     /// Whether the queue keeps the order of each key.
@@ -20541,6 +20542,9 @@ pub struct SourceDescription {
     /// The cluster whose `__schemas` that stream mirrors, or has taken the place of. Empty if there is none.
     #[prost(string, tag = "9")]
     pub registry_counterpart: ::prost::alloc::string::String,
+    /// The queues that read one of the `streams` and a further stream.
+    #[prost(message, repeated, tag = "10")]
+    pub queues: ::prost::alloc::vec::Vec<SourceQueue>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SourceStream {
@@ -20596,6 +20600,19 @@ pub struct SourceStream {
     /// See `StoredStream`.
     #[prost(string, repeated, tag = "15")]
     pub moved_queues: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether an operator has paused one of its partitions, or has made one read-only.
+    #[prost(bool, tag = "21")]
+    pub is_paused: bool,
+    #[prost(bool, tag = "22")]
+    pub is_readonly: bool,
+}
+/// A queue of a source, and the writable streams whose messages it delivers.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SourceQueue {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub streams: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// How far one partition of a source reaches.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -20797,6 +20814,12 @@ pub struct CopyStop {
     /// With `parted`: this server of the source knows no such partition.
     #[prost(bool, tag = "7")]
     pub lacks_partition: bool,
+    /// With `refused`: the call's login has ended, so only a new call can go on.
+    #[prost(bool, tag = "8")]
+    pub has_login_ended: bool,
+    /// With `refused`: an operator has paused the partition.
+    #[prost(bool, tag = "9")]
+    pub is_paused: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PositionsRequest {
@@ -20817,6 +20840,9 @@ pub struct PositionsRequest {
     /// Without this, the answer leaves out the queues with `reports`.
     #[prost(bool, tag = "6")]
     pub knows_reports: bool,
+    /// Asks for `shared_subscriptions`.
+    #[prost(bool, tag = "7")]
+    pub with_shared_subscriptions: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PositionsResponse {
@@ -20841,6 +20867,9 @@ pub struct PositionsResponse {
     /// Whether positions in the asked streams are left out, because the caller lacks the right to see them.
     #[prost(bool, tag = "6")]
     pub has_hidden_groups: bool,
+    /// The queues of MQTT's shared subscriptions. A link does not copy them.
+    #[prost(message, repeated, tag = "7")]
+    pub shared_subscriptions: ::prost::alloc::vec::Vec<GroupPositions>,
 }
 /// Which dead letters of one queue no longer wait.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -4,7 +4,7 @@ use liftbridge_metadata_raft::DELAYS_LEVEL;
 use liftbridge_partition::{DelayRules, IfBadDelay, Publish, PublishError, PublishReply, StreamPolicy};
 use liftbridge_types::{AckPolicy, InvalidDelay, Message};
 
-use crate::broker::PublishCalls;
+use crate::broker::{LinkCalls, PublishCalls};
 
 impl PublishCalls<'_> {
     /// Checks the delay of a message in advance, for a listener that must know all bad messages before it stores one.
@@ -49,6 +49,19 @@ impl PublishCalls<'_> {
     pub(super) fn count_ignored_delays(self, count: u64) {
         if count > 0 {
             self.node.replicas.host.metrics().bad_delays.increment(count);
+        }
+    }
+}
+
+impl LinkCalls<'_> {
+    /// Checks a message that a link stores anew. Copies keep their headers, so only retention is a reason to refuse.
+    ///
+    /// # Errors
+    /// When retention could remove the message before it is due.
+    pub fn check_delay_of_copy(self, stream: &str, message: &Message) -> Result<(), InvalidDelay> {
+        match self.broker.publishing().delay_rules_of(stream).map(|rules| rules.check(message.into())) {
+            Some(Err(error @ InvalidDelay::BeyondRetention { .. })) => Err(error),
+            _ => Ok(()),
         }
     }
 }

@@ -5,18 +5,19 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use liftbridge_auth::Authorized;
 use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::Queue;
 use liftbridge_partition::Isolation;
-use liftbridge_queues::{DelayedMessages, Head, QueueError, State, StoreAction, Unfinished};
-use liftbridge_types::{LeaderEpoch, LogPosition, StreamName};
+use liftbridge_queues::{DelayedMessages, Head, QueueError, State, StateId, StoreAction, Unfinished};
+use liftbridge_types::{LeaderEpoch, LogPosition, Offset, QueueOrder, StreamName, Timestamp};
 
 use super::seeking::{AT_ONCE, SeekQueue, SeekTo, Target};
-use super::{named_streams, sources};
-use crate::broker::QueueCalls;
+use super::{InputPartition, named_streams, sources};
+use crate::broker::{LinkCalls, QueueCalls};
 use crate::read::{ReaderKind, Seek, SeekMode};
 use crate::reports::CommittedOffsets;
 
@@ -27,7 +28,9 @@ pub struct UnfinishedJobs {
     pub queue: Arc<Queue>,
     /// The stream.
     pub stream: StreamName,
-    /// The jobs.
+    /// Whether the queue keeps the order of each key among them.
+    pub is_ordered: bool,
+    /// The jobs. In the queue's dead letter stream, they are the letters that wait for a replay.
     pub jobs: Unfinished,
     /// How many of them a seek to the position would skip.
     pub skipped_by_seek: u64,
@@ -39,28 +42,37 @@ pub(super) struct PassedJobs {
     pub(super) jobs: Unfinished,
     /// What a seek does with the delayed ones.
     pub(super) delayed: DelayedMessages,
+    /// When the last delayed job of the whole partition is due.
+    latest_due: Option<Timestamp>,
+}
+
+impl LinkCalls<'_> {
+    /// Counts the delayed jobs that are stored more than `retention` before the last of them is due. A state does not
+    /// have each due time, so some of these may run in time.
+    ///
+    /// # Errors
+    /// When a state or a log cannot be read now.
+    #[boxed]
+    pub async fn count_due_after_retention(
+        self,
+        queue: Arc<Queue>,
+        stream: &str,
+        retention: Duration,
+    ) -> Result<u64, QueueError> {
+        let queues = self.broker.queues();
+        let passed_before = async |position| {
+            let stream = Some(stream.to_owned());
+            let seek = SeekQueue { queue: Arc::clone(&queue), stream, partition: None, to: SeekTo::Position(position) };
+            queues.passed_jobs(queues.partitions_of(&queue), &seek, SeekMode::DryRun).await
+        };
+        let all = passed_before(LogPosition::End).await?;
+        let Some(latest_due) = all.iter().filter_map(|passed| passed.latest_due).max() else { return Ok(0) };
+        let too_old = passed_before(LogPosition::Time(latest_due.minus(retention))).await?;
+        Ok(too_old.iter().map(|passed| passed.jobs.delayed).sum())
+    }
 }
 
 impl QueueCalls<'_> {
-    /// For each queue of a stream, the seek past the jobs that would go with the messages before a position.
-    pub fn seeks_past(self, stream: &str, partition: Option<i32>, before: LogPosition) -> Vec<SeekQueue> {
-        let mut seeks = Vec::new();
-        for queue in self.all() {
-            if sources(&queue).any(|(name, _)| name == stream) {
-                seeks.push(SeekQueue {
-                    queue,
-                    stream: Some(stream.to_owned()),
-                    partition,
-                    to: SeekTo::Position(before),
-                });
-            } else if named_streams(&queue).any(|name| name == stream) {
-                // Its jobs are reports, and any of them may be about one of those messages.
-                seeks.push(SeekQueue { queue, stream: None, partition: None, to: SeekTo::Position(LogPosition::End) });
-            }
-        }
-        seeks
-    }
-
     /// Counts the unfinished jobs before the position of a seek, for each stream. It changes nothing.
     ///
     /// # Errors
@@ -71,12 +83,56 @@ impl QueueCalls<'_> {
         _request: &Authorized<()>,
         seek: &SeekQueue,
     ) -> Result<Vec<UnfinishedJobs>, QueueError> {
+        self.count_in(self.partitions_of(&seek.queue), seek).await
+    }
+
+    /// Counts the jobs of all queues that would go with the messages before a position in a stream.
+    ///
+    /// # Errors
+    /// As for [`Self::count_jobs`].
+    #[boxed]
+    pub async fn count_jobs_in(
+        self,
+        request: &Authorized<()>,
+        stream: &str,
+        partition: Option<i32>,
+        before: LogPosition,
+    ) -> Result<Vec<UnfinishedJobs>, QueueError> {
+        let mut counts = Vec::new();
+        for queue in self.all() {
+            let seek = SeekQueue { queue, stream: Some(stream.to_owned()), partition, to: SeekTo::Position(before) };
+            let queue = &seek.queue;
+            if sources(queue).any(|(name, _)| name == stream) {
+                counts.extend(self.count_jobs(request, &seek).await?);
+            } else if named_streams(queue).any(|name| name == stream) {
+                // Its jobs are reports, and any of them may be about one of those messages.
+                let to = SeekTo::Position(LogPosition::End);
+                counts
+                    .extend(self.count_jobs(request, &SeekQueue { stream: None, partition: None, to, ..seek }).await?);
+            } else if let Ok(letters) = self.dead_letter_stream(queue)
+                && letters.name.as_str() == stream
+            {
+                // A letter is all that is left of its job. The state of the replays says which letters still wait.
+                let partitions = InputPartition::all_of(&letters, queue, StateId::REPLAYS, |_| Offset::ZERO).collect();
+                let waiting = self.count_in(partitions, &seek).await?;
+                counts.extend(waiting.into_iter().map(|count| UnfinishedJobs { is_ordered: false, ..count }));
+            }
+        }
+        Ok(counts)
+    }
+
+    async fn count_in(
+        self,
+        partitions: Vec<InputPartition>,
+        seek: &SeekQueue,
+    ) -> Result<Vec<UnfinishedJobs>, QueueError> {
         let mut counts = BTreeMap::new();
-        for PassedJobs { target, jobs, delayed } in self.passed_jobs(seek, SeekMode::DryRun).await? {
+        for PassedJobs { target, jobs, delayed, .. } in self.passed_jobs(partitions, seek, SeekMode::DryRun).await? {
             let stream = &target.input.stream.name;
             let count = counts.entry(stream.clone()).or_insert_with(|| UnfinishedJobs {
                 queue: Arc::clone(&seek.queue),
                 stream: stream.clone(),
+                is_ordered: seek.queue.settings().order == QueueOrder::Key,
                 jobs: Unfinished::default(),
                 skipped_by_seek: 0,
             });
@@ -87,8 +143,13 @@ impl QueueCalls<'_> {
     }
 
     #[boxed]
-    pub(super) async fn passed_jobs(self, seek: &SeekQueue, mode: SeekMode) -> Result<Vec<PassedJobs>, QueueError> {
-        let targets = self.targets(seek, mode).await?;
+    pub(super) async fn passed_jobs(
+        self,
+        partitions: Vec<InputPartition>,
+        seek: &SeekQueue,
+        mode: SeekMode,
+    ) -> Result<Vec<PassedJobs>, QueueError> {
+        let targets = self.targets(partitions, seek, mode).await?;
         let key_of = |target: &Target| (target.input.stream.id, target.input.id.stream_partition.partition);
         let logs = BTreeMap::from_iter(self.node.ask_committed(targets.iter().map(key_of).collect()).await);
         let mut counts = Vec::new();
@@ -129,6 +190,6 @@ impl QueueCalls<'_> {
         let empties = matches!(seek.to, SeekTo::Position(LogPosition::End));
         let is_forward = unread > 0;
         let delayed = if empties || is_forward { DelayedMessages::Skip } else { DelayedMessages::Keep };
-        Ok(PassedJobs { target, jobs, delayed })
+        Ok(PassedJobs { target, jobs, delayed, latest_due: state.latest_due() })
     }
 }

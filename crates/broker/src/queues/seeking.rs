@@ -141,7 +141,7 @@ impl QueueCalls<'_> {
         let queue = &request.queue;
         super::worker::check_accepts_workers(queue)?;
         self.check_no_workers(queue).await?;
-        let all_passed = self.passed_jobs(&request, SeekMode::Apply).await?;
+        let all_passed = self.passed_jobs(self.partitions_of(queue), &request, SeekMode::Apply).await?;
         if all_passed.iter().any(|passed| passed.delayed == DelayedMessages::Keep && passed.jobs.delayed > 0) {
             self.check_leaders_keep_delayed()?;
         }
@@ -172,10 +172,14 @@ impl QueueCalls<'_> {
         }
     }
 
-    /// The partitions that a request moves, by stream name.
-    pub(super) async fn targets(self, request: &SeekQueue, mode: SeekMode) -> Result<Vec<Target>, QueueError> {
-        let SeekQueue { queue, stream, partition, to } = request;
-        let mut chosen = self.partitions_of(queue);
+    /// Those of some partitions that a request moves, by stream name.
+    pub(super) async fn targets(
+        self,
+        mut chosen: Vec<InputPartition>,
+        request: &SeekQueue,
+        mode: SeekMode,
+    ) -> Result<Vec<Target>, QueueError> {
+        let SeekQueue { stream, partition, to, .. } = request;
         chosen.retain(|input| stream.as_ref().is_none_or(|name| name == input.stream.name.as_str()));
         chosen.retain(|input| partition.is_none_or(|number| number == input.id.stream_partition.partition.to_wire()));
         if chosen.is_empty() {

@@ -13,7 +13,7 @@ use crate::error::QueueError;
 pub struct UnfinishedJobs {
     /// The queue. `None` if this client may not describe it.
     pub queue: Option<String>,
-    /// The stream.
+    /// The stream. In the queue's dead letter stream, the jobs are the letters that wait for a replay.
     pub stream: String,
     /// Whether the queue keeps the order of each key.
     pub is_ordered: bool,
@@ -44,7 +44,7 @@ impl UnfinishedJobs {
 
 impl Client {
     /// Counts the unfinished jobs before a position, which a seek or a truncation would lose. Without a `queue`, it
-    /// counts for each queue that reads the stream which `before` names.
+    /// counts for each queue that has jobs or dead letters in the stream which `before` names.
     ///
     /// # Errors
     /// When there is no such queue or position, or the server is older than release 0.1.4.

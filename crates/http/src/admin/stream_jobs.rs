@@ -1,7 +1,7 @@
 //! The unfinished jobs in a stream, so that a client can say what a change would lose before it makes it.
 
 use liftbridge_broker::UnfinishedJobs;
-use liftbridge_types::{LogPosition, QueueOrder};
+use liftbridge_types::LogPosition;
 use serde::Serialize;
 
 use super::queue_changes::refused;
@@ -31,9 +31,9 @@ impl StreamJobs {
 pub(super) async fn count(Caller { broker, gate }: &Caller, stream: &str) -> Result<StreamJobs, Refusal> {
     let counts = gate.count_jobs_in(broker, stream, None, LogPosition::End).await.map_err(refused)?;
     broker.kafka().awaited_stream(stream).await.ok_or_else(|| Refusal::no_stream(stream))?;
-    let row = |UnfinishedJobs { queue, jobs, .. }: UnfinishedJobs| QueueJobs {
+    let row = |UnfinishedJobs { queue, is_ordered, jobs, .. }: UnfinishedJobs| QueueJobs {
         queue: if gate.may_name_queue(&queue) { Some(queue.name.to_string()) } else { None },
-        ordered: queue.settings().order == QueueOrder::Key,
+        ordered: is_ordered,
         unfinished: jobs.total(),
         delayed: jobs.delayed,
     };

@@ -170,6 +170,11 @@ impl Plan {
                     "it has another topic id than its source, so clients with franz-go must restart when they move";
                 self.problems.push(Problem::of_stream(mirror.name(), FactKind::OtherTopicId, Effect::Warns, text));
             }
+            if theirs.is_some_and(|it| it.is_readonly) {
+                let text = "it is read-only in the source, and will be writable here. The source copies nothing back \
+                            until `streams set-readonly` has opened it there";
+                self.problems.push(Problem::of_stream(mirror.name(), FactKind::ReadOnlySource, Effect::Warns, text));
+            }
             if let Some(theirs) = theirs {
                 self.source_generations.insert(mirror.name().to_owned(), theirs.generation);
                 queue_targets.extend(&theirs.queue_targets);
@@ -317,6 +322,14 @@ fn refusal_of(mirror: &Stream, theirs: Option<&SourceStream>) -> Option<Problem>
             FactKind::HasMerge,
             LinkRefusal::HasMerge,
             "the stream has a merge there, so it cannot become a mirror",
+        );
+    }
+    // The switch would wait for its last messages, while all its streams refuse their publishers.
+    if theirs.is_paused {
+        return refuse(
+            FactKind::SourceRefused,
+            LinkRefusal::SourceRefused,
+            "it is paused in the source: resume it there",
         );
     }
     if theirs.refuses_demotion {

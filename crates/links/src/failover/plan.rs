@@ -5,13 +5,16 @@ use std::time::Duration;
 
 use liftbridge_broker::{LinkError, LinkRefusal, Outputs, PositionKind, Positions, own_streams_of};
 use liftbridge_proto::v1::failover_terms::Kind;
-use liftbridge_proto::v1::{DescribeSourceRequest, FailoverTerms, LinkFact, LinkedStreamStatus, SourceDescription};
+use liftbridge_proto::v1::{
+    DescribeSourceRequest, FailoverTerms, LinkFact, LinkedStreamStatus, PositionsRequest, SourceDescription,
+};
 use liftbridge_types::internal_streams::SCHEMAS;
 use liftbridge_types::matches_name;
 use tokio::time::timeout;
 
 pub(crate) use super::checks::{Effect, Problem, registry_not_mirrored};
 use super::own_positions;
+use super::queue_streams::split_queues;
 use crate::Links;
 use crate::controller::choosing::Chooser;
 use crate::facts::Outcome;
@@ -59,6 +62,7 @@ pub(super) struct SourceAnswers {
     pub(super) link: Link,
     pub(super) description: SourceDescription,
     pub(super) groups: Vec<Positions>,
+    pub(super) shared_subscriptions: Vec<Positions>,
     /// Why some groups are missing. It is empty if none is.
     pub(super) positions_failure: String,
     /// Whether the link lacks the right to see some groups.
@@ -192,6 +196,9 @@ impl Links {
             plan.check_link(self, &new, &source);
             plan.problems.extend(self.registry_problem(&new, &source.link, terms).await?);
             plan.problems.extend(own_positions::problems(&new, &own_groups, &source.groups));
+            plan.problems.extend(self.shared_subscription_problems(&new, &source.shared_subscriptions).await);
+            plan.problems.extend(split_queues(&new, linked, &source, terms));
+            plan.problems.extend(self.short_retention_problems(&new, &source).await);
             plan.check_deleted_queues(self, &new, &own_groups, &source);
             plan.check_sources(self, &new, linked, &source, terms);
             plan.check_unmirrored(linked, &source, pattern, &Chooser::new(self, &source.description));
@@ -211,13 +218,15 @@ impl Links {
         let patterns = link.stored.mirrors.iter().map(|it| &it.pattern).chain(&names).cloned().collect();
         let request = DescribeSourceRequest { patterns, cluster_id: self.broker.cluster_id(), ..Default::default() };
         let description = remote.describe(request).await?;
-        let positions = remote.ask(|server| server.positions(positions_request(names))).await?;
+        let request = PositionsRequest { with_shared_subscriptions: true, ..positions_request(names) };
+        let positions = remote.ask(|server| server.positions(request)).await?;
 
         let groups = positions.groups.into_iter().filter_map(positions_from_wire).collect();
         Ok(Some(SourceAnswers {
             link,
             description,
             groups,
+            shared_subscriptions: positions.shared_subscriptions.into_iter().filter_map(positions_from_wire).collect(),
             positions_failure: positions.failure,
             has_hidden_groups: positions.has_hidden_groups,
         }))

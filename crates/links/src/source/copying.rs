@@ -16,7 +16,7 @@ use futures_util::TryStreamExt;
 use liftbridge_auth::{Action, Authorized, Limit};
 use liftbridge_broker::{LedPartition, LinkProgress, NotLed, ReadClient, ReadFailure, ReadOutcome};
 use liftbridge_commitlog::{Batch, BatchError, BatchRole};
-use liftbridge_gate::{Caller, Meter, Need};
+use liftbridge_gate::{Caller, Meter, Need, Refusal};
 use liftbridge_pool::Claim;
 use liftbridge_proto::v1::{CopyPiece, CopyRequest, CopyStop, CopyWant};
 use liftbridge_types::{Codec, HostPort, Offset, PartitionId, Timestamp};
@@ -212,7 +212,9 @@ impl Sender {
         let revoked = self.caller.until_refused(&Need::on(Action::Subscribe, &want.stream));
         let stop = tokio::select! {
             biased;
-            refusal = revoked => refused(refusal).into(),
+            refusal = revoked => {
+                CopyStop { has_login_ended: matches!(refusal, Refusal::LoginEnded), ..refused(refusal).into() }
+            }
             Err(stop) = self.follow(want, allowed) => stop,
         };
         self.progress.lock().remove(&want.slot);
@@ -291,7 +293,9 @@ impl Sender {
             return Err(CopyStop { lacks_partition: true, ..stop });
         };
         match self.links.broker.reading().led(allowed, &want.stream, want.partition.cast_signed()) {
-            _ if agreed.paused && !agreed.paused_itself => Err(State::Refused.because(PAUSED_IN_SOURCE).into()),
+            _ if agreed.paused && !agreed.paused_itself => {
+                Err(CopyStop { is_paused: true, ..State::Refused.because(PAUSED_IN_SOURCE).into() })
+            }
             // Until a new leader has caught up, its readable end may lie before messages that are committed.
             Ok(led) if led.id().0 == stream.agreed.id && led.has_caught_up() => Ok((stream, led)),
             Ok(_) | Err(NotLed::NotFound | NotLed::NotLeader) => {

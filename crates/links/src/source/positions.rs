@@ -43,14 +43,19 @@ impl Links {
         let replays =
             if request.knows_order_and_pause { self.visible_replays(caller, &streams).await } else { Ok(Vec::new()) };
         let FoundPositions { groups: mut all, failure } = self.all_positions(&streams).await;
+        let mut shared = FoundPositions::default();
+        if request.with_shared_subscriptions {
+            shared = self.local().shared_subscription_positions(&streams).await;
+        }
         // The cause may name a group that the caller may not see.
-        let mut is_partial = failure.is_some() || replays.is_err();
+        let mut is_partial = failure.is_some() || shared.failure.is_some() || replays.is_err();
         if is_partial && !request.accepts_partial {
             return Err(LinkError::unavailable(UNREADABLE));
         }
         let replays = replays.unwrap_or_default();
-        let has_hidden_groups = !all.iter().all(may_see);
+        let has_hidden_groups = !all.iter().chain(&shared.groups).all(may_see);
         all.retain(may_see);
+        shared.groups.retain(may_see);
         all.retain(|group| request.knows_reports || !group.queue.takes_reports());
         for group in &mut all {
             if let Outputs::Streams(names) = &mut group.outputs {
@@ -83,6 +88,7 @@ impl Links {
         Ok(PositionsResponse {
             digest,
             groups: all.into_iter().map(positions_to_wire).collect(),
+            shared_subscriptions: shared.groups.into_iter().map(positions_to_wire).collect(),
             replays: copied_replays,
             has_hidden_groups,
             output_ends: output_ends.into_iter().collect(),
@@ -151,6 +157,7 @@ pub(crate) fn positions_request(streams: Vec<String>) -> PositionsRequest {
         knows_order_and_pause: true,
         accepts_partial: true,
         knows_reports: true,
+        with_shared_subscriptions: false,
     }
 }
 

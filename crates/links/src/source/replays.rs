@@ -65,7 +65,7 @@ impl Links {
     }
 
     /// A stream is left out if one of its leaders does not answer.
-    pub(super) async fn message_ends(&self, names: &BTreeSet<String>) -> BTreeMap<String, CopiedStreamEnds> {
+    pub(crate) async fn message_ends(&self, names: &BTreeSet<String>) -> BTreeMap<String, CopiedStreamEnds> {
         let streams = Vec::from_iter(names.iter().filter_map(|name| Some(self.stream(name)?.agreed)));
         let mut partitions = BTreeSet::new();
         for stream in &streams {

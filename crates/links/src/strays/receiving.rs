@@ -100,7 +100,12 @@ impl Links {
         let now = self.local().now();
         // A new log counts delays and times to live anew, so each stray keeps only what is left of them.
         let records = Vec::from_iter(records.into_iter().filter_map(|record| record.to_store_anew(now)));
-        let messages = records.iter().map(|record| message_of(id_prefix, record.clone())).collect();
+        let messages = Vec::from_iter(records.iter().map(|record| message_of(id_prefix, record.clone())));
+        // A refused job stays a stray, so the operator can keep messages longer and try again.
+        for message in &messages {
+            let checked = self.local().check_delay_of_copy(stream, message);
+            checked.map_err(|error| invalid(format_args!("`{stream}` refuses a stray: {error}")))?;
+        }
         let offsets = self.local().publish_for(stream, partition, messages, &authorize).await?;
 
         // A cluster that is the source again may remember the ids of its own strays. It has then taken a copy for a

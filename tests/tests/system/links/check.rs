@@ -214,3 +214,45 @@ async fn a_queue_that_the_source_has_deleted_does_not_return_with_a_switch() {
     eu.run("links switch orders").await;
     assert_eq!(names(&eu).await, ["local"]);
 }
+
+#[tokio::test]
+async fn a_paused_source_is_not_ready_for_a_switch_and_a_read_only_one_is_named() {
+    let (eu, us) = mirrored("").await;
+    eu.link("us", &us).await;
+    until_kinds(&us, &[]).await;
+    eu.run("streams set-readonly orders").await;
+    assert_eq!(until_kinds(&us, &["read-only-source"]).await["switch"], "ready");
+    eu.run("streams pause orders").await;
+    us.assert_refuses("links switch orders", "paused in the source").await;
+    assert_eq!(us.try_run("links check").await.code, 1);
+}
+
+#[tokio::test]
+async fn a_queue_with_a_stream_that_has_no_mirror_is_not_ready() {
+    let (eu, us) = mirrored("").await;
+    eu.link("us", &us).await;
+    eu.run("streams create refunds").await;
+    eu.run("queues create billing --streams orders,refunds").await;
+    assert_eq!(until_kinds(&us, &["queue-split"]).await["takeover"], "not-ready");
+    us.assert_refuses("links switch orders", "`refunds`: `queue/billing` reads it too").await;
+    us.run("links mirror eu refunds").await;
+    until_kinds(&us, &[]).await;
+}
+
+#[tokio::test]
+async fn a_mirror_that_would_remove_a_delayed_job_before_it_is_due_is_not_ready() {
+    let (eu, us) = mirrored("").await;
+    eu.link("us", &us).await;
+    us.run("links mirror eu orders --own retention-max-age").await;
+    us.run("streams alter orders --retention-max-age 2h").await;
+    eu.run("queues create billing --streams orders").await;
+    for (delay, count) in [("1h", 1), ("3h", 2)] {
+        eu.run(&format!("publish orders job --delay {delay} --ack all")).await;
+        assert!(eu.take("billing", 1).await.is_empty());
+        let delayed = async || Some(us.client.describe_queue("billing").await.ok()?.partitions.pop()?.delayed);
+        until(delayed, |delayed| *delayed == Some(count)).await;
+        until_kinds(&us, if count == 1 { &[] } else { &["retention-too-short"] }).await;
+    }
+    us.run("streams alter orders --retention-max-age 4h").await;
+    until_kinds(&us, &[]).await;
+}

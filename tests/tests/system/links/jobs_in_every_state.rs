@@ -38,13 +38,14 @@ struct Application {
     published: BTreeSet<String>,
     /// Those that have run.
     finished: BTreeSet<String>,
+    last_delivered: u64,
 }
 
 impl Application {
     async fn create(site: &Site, name: &str) -> Self {
         site.run(&format!("streams create {name}")).await;
         site.run(&format!("queues create {name} --streams {name} --order key --lock {}s", WAIT.as_secs())).await;
-        Self { name: name.to_owned(), published: BTreeSet::new(), finished: BTreeSet::new() }
+        Self { name: name.to_owned(), published: BTreeSet::new(), finished: BTreeSet::new(), last_delivered: 0 }
     }
 
     fn new_job(&mut self, state: State) -> (String, Outgoing) {
@@ -59,10 +60,11 @@ impl Application {
 
     /// Leaves jobs in all states that need no transaction.
     async fn fill(&mut self, site: &Site, dice: &mut Dice) {
-        let mut states = Vec::new();
+        // A delayed job comes first, so that each move back has one before it.
+        let mut states = vec![State::Delayed];
         for state in [State::Done, State::Dead, State::Delayed, State::InFlight, State::Retrying] {
             for _ in 0..=dice.below(3) {
-                states.insert(dice.index(states.len() + 1), state);
+                states.insert(1 + dice.index(states.len()), state);
             }
         }
         let mut awaited = BTreeSet::new();
@@ -80,6 +82,8 @@ impl Application {
             }
         }
         within("the first deliveries", self.work_until_delivered(site, awaited)).await;
+        let leaving = async || site.client.describe_queue(&self.name).await.unwrap().partitions[0].leaving;
+        until(leaving, |count| *count == 0).await;
         for _ in 0..dice.below(3) {
             let (_, message) = self.new_job(State::Waiting);
             self.publish(site, message).await;
@@ -92,6 +96,7 @@ impl Application {
                 let value = job["value"].as_str().unwrap();
                 let is_in = |state: State| value.starts_with(&format!("{state:?}-"));
                 awaited.remove(value);
+                self.last_delivered = self.last_delivered.max(job["offset"].as_u64().unwrap());
                 if is_in(State::Dead) {
                     site.settle(&self.name, &job, json!({ "outcome": "reject" })).await;
                 } else if is_in(State::Retrying) {
@@ -145,15 +150,19 @@ enum Promise {
     KeepsAll,
     /// It counts the jobs that can be overtaken.
     BreaksOrder,
+    /// It moves back past finished jobs. It counts the earlier ones that it skips, and skips no delayed one.
+    KeepsDelayed,
     CountsLosses,
 }
 
-/// A `%` stands for the name of the application.
-const COMMANDS: [(&str, Promise); 13] = [
+/// A `%` stands for the name of the application, and a `#` for the last offset that was delivered.
+const COMMANDS: [(&str, Promise); 15] = [
     ("queues seek % --to start --yes", Promise::KeepsAll),
     ("queues seek % --to -1h --yes", Promise::KeepsAll),
     ("queues alter % --order none", Promise::BreaksOrder),
     ("streams alter % --partitions 3", Promise::BreaksOrder),
+    ("queues seek % --to # --partition 0 --yes", Promise::KeepsDelayed),
+    ("streams truncate %.dead --before end --yes", Promise::CountsLosses),
     ("queues seek % --to 5 --partition 0 --yes", Promise::CountsLosses),
     ("queues seek % --to -1ms --yes", Promise::CountsLosses),
     ("queues seek % --to end --yes", Promise::CountsLosses),
@@ -175,7 +184,7 @@ async fn each_command_counts_the_jobs_that_it_loses() {
         let (command, promise) = COMMANDS[number];
         let mut application = Application::create(site, &format!("shop-{number}")).await;
         application.fill(site, &mut dice).await;
-        let command = command.replace('%', &application.name);
+        let command = command.replace('%', &application.name).replace('#', &application.last_delivered.to_string());
         let ran = if dice.percent(50) {
             application.with_open_transaction(site, site.try_run(&command)).await
         } else {
@@ -186,10 +195,12 @@ async fn each_command_counts_the_jobs_that_it_loses() {
         let unfinished_max = application.published.len() - application.finished.len() + 1;
         let announced = announced_in(&ran.stderr);
         let lost = application.lost_in(site).await;
+        let is_counted = (lost.len()..=unfinished_max).contains(&announced);
         let is_kept = match promise {
             Promise::KeepsAll => lost.is_empty() && announced == 0,
             Promise::BreaksOrder => lost.is_empty() && (1..=unfinished_max).contains(&announced),
-            Promise::CountsLosses => (lost.len()..=unfinished_max).contains(&announced),
+            Promise::KeepsDelayed => is_counted && !lost.iter().any(|job| job.starts_with("Delayed-")),
+            Promise::CountsLosses => is_counted,
         };
         assert!(is_kept, "`{command}` has lost {lost:?}: {ran:?}");
     };

@@ -274,6 +274,19 @@ async fn a_delayed_stray_keeps_its_due_time() {
 }
 
 #[tokio::test]
+async fn a_stray_that_retention_would_remove_before_it_is_due_is_kept() {
+    let (eu, us) = mirrored("--retention-max-age 1000h").await;
+    eu.proxy.cut(true);
+    eu.publish_delayed("stray", MONTH).await;
+    super::strays::take_over_and_rejoin(&eu, &us).await;
+    us.run("streams alter orders --retention-max-age 1h").await;
+    eu.assert_refuses("links strays orders --publish", "beyond the stream's retention").await;
+    us.run("streams alter orders --retention-max-age 1000h").await;
+    eu.run("links strays orders --publish").await;
+    us.until_values("orders", "stray").await;
+}
+
+#[tokio::test]
 async fn a_grpc_worker_with_a_job_in_hand_goes_on_when_its_address_leads_to_the_other_cluster() {
     let (eu, us) = mirrored("").await;
     eu.run("streams create other").await;

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use liftbridge_client::{LinkFact, Offset, PartitionId};
 use liftbridge_dice::Dice;
 use liftbridge_tests::server::{next_check, within};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{Site, until};
 
@@ -47,6 +47,8 @@ struct Pair {
     us: Site,
     parts: BTreeSet<Part>,
     has_rules: bool,
+    /// The job that a worker has taken in the source, and settles only after the failover.
+    held_job: Option<Value>,
     /// What has happened, for the message of a failure.
     story: Vec<String>,
 }
@@ -65,7 +67,7 @@ impl Pair {
                 steps.insert(dice.index(steps.len() + 1), step);
             }
         }
-        let mut pair = Self { eu, us, parts: BTreeSet::new(), has_rules: false, story: Vec::new() };
+        let mut pair = Self { eu, us, parts: BTreeSet::new(), has_rules: false, held_job: None, story: Vec::new() };
         for step in steps {
             pair.story.push(format!("{step:?}"));
             pair.take(step).await;
@@ -120,7 +122,7 @@ impl Pair {
 
     /// A smoke test reaches the standby. Then the application goes on in the source.
     async fn disturb_and_work(&mut self, dice: &mut Dice) {
-        let Self { eu, us, parts, story, .. } = self;
+        let Self { eu, us, parts, story, held_job, .. } = self;
         if parts.contains(&Part::Cursor) {
             if dice.percent(50) {
                 story.push("a cursor is set in the standby".to_owned());
@@ -145,6 +147,18 @@ impl Pair {
                 us.settle("worker", &job, json!({ "outcome": "ack" })).await;
             }
             eu.drain("worker").await;
+            if dice.percent(50) {
+                story.push("a worker holds a job".to_owned());
+                eu.publish("app-jobs", "held").await;
+                *held_job = until(async || eu.take("worker", 1).await.pop(), Option::is_some).await;
+            }
+        }
+        if dice.percent(50) {
+            story.push("the link is cut for a moment".to_owned());
+            eu.proxy.cut(true);
+            us.until_state("app-events", "waiting").await;
+            assert!(!us.client.links().check(Some("eu"), None).await.unwrap().is_ready, "{story:?}");
+            eu.proxy.cut(false);
         }
     }
 
@@ -191,6 +205,9 @@ impl Pair {
             let oldest = async || Some(self.us.client.describe_queue("worker").await.ok()?.partitions.pop()?.oldest);
             until(oldest, |offset| *offset == Some(Offset::new(6))).await;
         }
+        if self.held_job.is_some() {
+            self.us.until_values("app-jobs", "a b c d e f held").await;
+        }
     }
 
     async fn cursor(&self) -> Option<Offset> {
@@ -209,8 +226,13 @@ impl Pair {
                     assert!(lag.contains(GROUP_AT_5), "{story:?}: {lag}");
                 }
                 Part::Queue => {
+                    let mut expected = vec!["new"];
+                    if let Some(job) = &self.held_job {
+                        assert_eq!(us.settle("worker", job, json!({ "outcome": "ack" })).await, "over", "{story:?}");
+                        expected.insert(0, "held");
+                    }
                     us.publish("app-jobs", "new").await;
-                    assert_eq!(us.drain("worker").await, ["new"], "{story:?}");
+                    assert_eq!(us.drain("worker").await, expected, "{story:?}");
                     readable.extend(["app-jobs", "worker.dead"]);
                 }
                 Part::Schema(referenced) => {

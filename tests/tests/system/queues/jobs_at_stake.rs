@@ -88,3 +88,23 @@ async fn a_waiting_report_counts_as_a_job_of_the_stream_that_it_is_about() {
     let warning = shop.warnings("streams truncate orders --before end", 2).await;
     assert!(warning.contains("has 1 unfinished job in `billing.failed`"), "{warning}");
 }
+
+#[tokio::test]
+async fn dead_letters_count_as_jobs_until_they_are_handled() {
+    let shop = Shop::start("--order key").await;
+    shop.publish(["a", "b", "c"]).await;
+    let mut worker = shop.member(1).await;
+    for _ in 0..3 {
+        next(&mut worker).await.reject("no").await.unwrap();
+    }
+    until(&shop.client, "billing", |it| it.dead == 3 && it.leaving == 0).await;
+    shop.run("queues discard billing --offset 0 --yes").await;
+    for (line, code, text) in [
+        ("streams truncate billing.dead --before 2", 2, "has 1 unfinished job in `billing.dead` that will be removed"),
+        ("streams alter billing.dead --retention-max-messages 100", 0, "has 2 unfinished jobs in `billing.dead`"),
+    ] {
+        let warning = shop.warnings(line, code).await;
+        assert!(warning.contains(text), "{line}: {warning}");
+    }
+    assert_eq!(shop.warnings("streams alter billing.dead --partitions 2", 0).await, "");
+}

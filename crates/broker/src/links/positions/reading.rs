@@ -141,18 +141,31 @@ impl LinkCalls<'_> {
     /// The queues that read one of these streams, and that links copy and move. MQTT's shared subscriptions are not
     /// among them.
     pub fn copied_queues(self, streams: &BTreeSet<String>) -> Vec<Arc<Queue>> {
-        let mut queues = self.broker.queues().all();
-        queues.retain(|queue| !is_shared_subscription(queue));
-        queues.retain(|queue| queue.streams.keys().any(|name| streams.contains(name.as_str())));
-        queues
+        self.queues_in(streams).filter(|queue| !is_shared_subscription(queue)).collect()
     }
 
-    /// The positions of the queues in these streams. One that takes reports has offsets only in its stream of reports.
-    /// Its other entries say which streams it has.
+    fn queues_in(self, streams: &BTreeSet<String>) -> impl Iterator<Item = Arc<Queue>> {
+        let all = self.broker.queues().all().into_iter();
+        all.filter(|queue| queue.streams.keys().any(|name| streams.contains(name.as_str())))
+    }
+
+    /// The positions of the copied queues in these streams. One that takes reports has offsets only in its stream of
+    /// reports. Its other entries say which streams it has.
     #[boxed]
     pub async fn queue_positions(self, streams: &BTreeSet<String>) -> FoundPositions {
+        self.positions_of(self.copied_queues(streams), streams).await
+    }
+
+    /// The positions of MQTT's shared subscriptions in these streams.
+    #[boxed]
+    pub async fn shared_subscription_positions(self, streams: &BTreeSet<String>) -> FoundPositions {
+        self.positions_of(self.queues_in(streams).filter(|queue| is_shared_subscription(queue)).collect(), streams)
+            .await
+    }
+
+    async fn positions_of(self, queues: Vec<Arc<Queue>>, streams: &BTreeSet<String>) -> FoundPositions {
         let mut found = FoundPositions::default();
-        for result in self.broker.queues().survey_work(self.copied_queues(streams)).await {
+        for result in self.broker.queues().survey_work(queues).await {
             let surveyed = match result {
                 Ok(surveyed) => surveyed,
                 Err(error) => {

@@ -62,7 +62,7 @@ impl Drop for Lease {
 }
 
 impl QueueCalls<'_> {
-    pub(super) fn dead_letter_stream(self, queue: &Queue) -> Result<Arc<LocalStream>, QueueError> {
+    pub(in crate::queues) fn dead_letter_stream(self, queue: &Queue) -> Result<Arc<LocalStream>, QueueError> {
         let Some(target) = &queue.settings().dead_letter else {
             return Err(QueueError::Invalid("the queue drops failed messages: set `dead-letter`".to_owned()));
         };

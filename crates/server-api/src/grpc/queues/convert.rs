@@ -10,7 +10,7 @@ use liftbridge_broker::{
 use liftbridge_gate::Caller;
 use liftbridge_proto::{api, v1};
 use liftbridge_queues::{QueueError, RangeResult, Reason, Settlement, StreamPartition, Verdict};
-use liftbridge_types::{Offset, PartitionId, QueueOrder, REPLY_HEADER, SUBJECT_HEADER, StreamId, Timestamp};
+use liftbridge_types::{Offset, PartitionId, REPLY_HEADER, SUBJECT_HEADER, StreamId, Timestamp};
 use tonic::Status;
 
 use crate::grpc::convert::{inclusive, milliseconds};
@@ -116,11 +116,11 @@ pub(super) fn described(described: DescribedQueue) -> v1::DescribedQueue {
 }
 
 pub(super) fn unfinished_jobs(caller: &Caller, count: &UnfinishedJobs) -> v1::UnfinishedJobs {
-    let UnfinishedJobs { queue, stream, jobs, skipped_by_seek } = count;
+    let UnfinishedJobs { queue, stream, is_ordered, jobs, skipped_by_seek } = count;
     v1::UnfinishedJobs {
         queue: if caller.may_name_queue(queue) { queue.name.to_string() } else { String::new() },
         stream: stream.to_string(),
-        is_ordered: queue.settings().order == QueueOrder::Key,
+        is_ordered: *is_ordered,
         unread: jobs.unread,
         pending: jobs.pending,
         blocked: jobs.blocked,

@@ -96,10 +96,12 @@ def test_a_link_is_not_ready_while_a_failover_would_lose_jobs_of_a_shared_subscr
     assert f"`{JOBS}` of the source is not copied, so it would lose up to 3 jobs" in check().stdout
     assert "--force" in standby.try_admin("links", "switch", "mqtt").stderr
 
-    connect(standby).subscribe(JOBS)
+    connect(standby, "worker", keep=HOUR).subscribe(JOBS).vanish()
     assert "began here after up to 3 unfinished jobs" in check().stdout
-    assert connect(server, "worker", keep=HOUR).payloads(3) == numbered(3)
-    wait_until(lambda: check().returncode == 0, "a ready link")
+    connect(server).publish("jobs/a", "in both")
+    assert len(connect(server, "worker", keep=HOUR).payloads(4)) == 4
+    wait_until(lambda: "has done up to 1 jobs that members here would do again" in check().stdout, "the repeated job")
+    assert check().returncode == 0
 
 
 def test_a_pattern_does_not_publish_stray_dead_letters(server, standby, connect):

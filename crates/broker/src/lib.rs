@@ -184,10 +184,10 @@ pub use publish::{
 pub use queue_state::topic_filter::is_shared_subscription;
 pub use queues::{
     BlockedQueue, CopyRight, DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, Discard, GiveQueue,
-    IfGone, PutQueue, PutQueueMode, QueuePartition, QueuePlan, QueueWorker, ReadDeadLetters, RemoveQueue, Replay,
-    ReplayObstacle, SETTLE_TICKETS_MAX, SeekQueue, SeekTo, SettleResult, StoredDeadLetter, StreamsChange,
-    TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage, UnfinishedJobs, UseQueue, named_streams, own_streams_of,
-    rights_for_copies, targets_of,
+    IfGone, JobsDueTooLate, PutQueue, PutQueueMode, QueuePartition, QueuePlan, QueueWorker, ReadDeadLetters,
+    RemoveQueue, Replay, ReplayObstacle, SETTLE_TICKETS_MAX, SeekQueue, SeekTo, SettleResult, StoredDeadLetter,
+    StreamsChange, TAKE_MESSAGES_MAX, TAKE_WAIT_MAX, TakenMessage, UnfinishedJobs, UseQueue, named_streams,
+    own_streams_of, rights_for_copies, targets_of,
 };
 pub use read::{
     JoinGroupError, LeaveGroupError, LedPartition, NotLed, PartitionMove, ReportCoordinatorError, SeekMode,

@@ -42,7 +42,7 @@ use liftbridge_metadata_raft::{LogIndex, QUEUES_LEVEL, Queue, QueuedStream};
 use liftbridge_queues::{QueueError, StateId, StreamPartition, failed_stream};
 use liftbridge_types::{BrokerId, NAME_BYTES_MAX, Offset, PartitionId};
 
-pub use counting::UnfinishedJobs;
+pub use counting::{JobsDueTooLate, UnfinishedJobs};
 pub use definitions::{PutQueue, PutQueueMode, QueuePlan, RemoveQueue, StreamsChange};
 pub use describing::{DescribedQueue, QueuePartition};
 pub use owners::{BlockedQueue, CopyRight, GiveQueue, rights_for_copies};

@@ -79,11 +79,12 @@ impl Decoding {
     /// A new connection may lead to another cluster, whose registry has other schemas under the same ids. After a
     /// failure, the next message tries again.
     async fn follow_cluster(&mut self) {
-        if self.connection_count != self.client.connection_count()
-            && let Ok(mut renewed) = Self::begin(&self.client, &self.stream).await
-        {
-            std::mem::swap(&mut renewed.schemas, &mut self.schemas);
-            renewed.schemas.expire_all();
+        if self.connection_count == self.client.connection_count() {
+            return;
+        }
+        self.schemas.forget_all();
+        if let Ok(mut renewed) = Self::begin(&self.client, &self.stream).await {
+            renewed.schemas.named_types = self.schemas.named_types;
             *self = renewed;
         }
     }

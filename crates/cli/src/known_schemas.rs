@@ -77,23 +77,16 @@ impl KnownSchemas {
                 }
                 return Err(reason);
             }
-            let mut found = self.load(&name).await;
+            let found = self.load(&name).await;
             let is_fixed = matches!(found, Ok(Some(_))) && !matches!(name, SchemaName::Latest(_));
-            // A server that has just started may not answer yet. That must not interrupt a reader that knows the schema.
-            if matches!(&found, Err(SchemaError::Call(call)) if call.retryable())
-                && !matches!(name, SchemaName::Latest(_))
-                && let Some(Known { found: Ok(Some(earlier)), .. }) = self.answers.get(&name)
-            {
-                found = Ok(Some(Arc::clone(earlier)));
-            }
             let expires = (!is_fixed).then(|| Instant::now() + CHANGING_ANSWER_AGE_MAX);
             self.answers.insert(name, Known { found, expires });
         }
     }
 
     /// Makes the next work ask for each schema again.
-    pub(crate) fn expire_all(&mut self) {
-        self.answers.values_mut().for_each(|known| known.expires = Some(self.began));
+    pub(crate) fn forget_all(&mut self) {
+        self.answers.clear();
     }
 
     pub(crate) fn forget_obstacle(&mut self) {

@@ -36,6 +36,15 @@ pub struct UnfinishedJobs {
     pub skipped_by_seek: u64,
 }
 
+/// The delayed jobs of a queue that may be due only after retention has removed them.
+#[derive(Clone, Copy, Debug)]
+pub struct JobsDueTooLate {
+    /// A state does not have each due time, so some of these may run in time.
+    pub count_max: u64,
+    /// Whether at least one of them cannot.
+    pub is_certain: bool,
+}
+
 /// What lies before the target of a request in one partition.
 pub(super) struct PassedJobs {
     pub(super) target: Target,
@@ -47,18 +56,17 @@ pub(super) struct PassedJobs {
 }
 
 impl LinkCalls<'_> {
-    /// Counts the delayed jobs that are stored more than `retention` before the last of them is due. A state does not
-    /// have each due time, so some of these may run in time.
+    /// Finds the delayed jobs that this retention can remove before they are due. `None` if there is none.
     ///
     /// # Errors
     /// When a state or a log cannot be read now.
     #[boxed]
-    pub async fn count_due_after_retention(
+    pub async fn jobs_due_after_retention(
         self,
         queue: Arc<Queue>,
         stream: &str,
         retention: Duration,
-    ) -> Result<u64, QueueError> {
+    ) -> Result<Option<JobsDueTooLate>, QueueError> {
         let queues = self.broker.queues();
         let passed_before = async |position| {
             let stream = Some(stream.to_owned());
@@ -66,9 +74,11 @@ impl LinkCalls<'_> {
             queues.passed_jobs(queues.partitions_of(&queue), &seek, SeekMode::DryRun).await
         };
         let all = passed_before(LogPosition::End).await?;
-        let Some(latest_due) = all.iter().filter_map(|passed| passed.latest_due).max() else { return Ok(0) };
-        let too_old = passed_before(LogPosition::Time(latest_due.minus(retention))).await?;
-        Ok(too_old.iter().map(|passed| passed.jobs.delayed).sum())
+        let Some(latest_due) = all.iter().filter_map(|passed| passed.latest_due).max() else { return Ok(None) };
+        let stored_too_early = latest_due.minus(retention);
+        let too_old = passed_before(LogPosition::Time(stored_too_early)).await?;
+        let count_max = too_old.iter().map(|passed| passed.jobs.delayed).sum();
+        Ok((count_max > 0).then(|| JobsDueTooLate { count_max, is_certain: stored_too_early > self.now() }))
     }
 }
 

@@ -86,9 +86,9 @@ impl Plan {
     }
 
     pub(super) fn lacks_mirrors(&self) -> bool {
-        let mut refusing = self.problems.iter().filter(|it| it.effect == Effect::NeedsForce);
-        refusing
-            .any(|it| matches!(FactKind::of(&it.fact), Some(FactKind::NotMirrored | FactKind::DeadLettersNotMirrored)))
+        let kinds = [FactKind::NotMirrored, FactKind::DeadLettersNotMirrored, FactKind::QueueSplit];
+        let refusing = self.problems.iter().filter(|it| it.effect == Effect::NeedsForce);
+        refusing.filter_map(|it| FactKind::of(&it.fact)).any(|kind| kinds.contains(&kind))
     }
 
     /// The labels of the source's queues that have no copy here.

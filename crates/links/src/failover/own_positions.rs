@@ -16,13 +16,13 @@ use crate::stored::Stream;
 
 /// How a position here differs from the source's, in messages. One partition makes up for no other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Distance {
-    behind: u64,
+pub(super) struct Distance {
+    pub(super) behind: u64,
     ahead: u64,
 }
 
 impl Distance {
-    fn between(own: &Positions, theirs: &Positions) -> Self {
+    pub(super) fn between(own: &Positions, theirs: &Positions) -> Self {
         // A cursor names the last message that was processed.
         let start = if theirs.kind == PositionKind::Cursor { -1 } else { 0 };
         let mut distance = Self::default();

@@ -31,7 +31,7 @@ pub(super) fn split_queues(
             let group = queue_label(&queue.name);
             let text = format!(
                 "`{stream:.255}`: `{group:.255}` reads it too, but it has no mirror here, so its jobs would stay behind. \
-                 Mirror it, or leave the queue out with `--groups`"
+                 Mirror it, take it out of the queue, or leave the queue out with `--groups`"
             );
             let fact = LinkFact { stream: stream.clone(), group, ..fact(FactKind::QueueSplit, text) };
             problems.push(Problem { fact, effect });
@@ -57,17 +57,19 @@ impl Links {
             for queue in self.local().copied_queues(&BTreeSet::from([stream.to_owned()])) {
                 let group = queue_label(queue.name.as_str());
                 // The plan already says so if a queue cannot be read.
-                let Ok(count @ 1..) = self.local().count_due_after_retention(queue, stream, retention).await else {
+                let Ok(Some(jobs)) = self.local().jobs_due_after_retention(queue, stream, retention).await else {
                     continue;
                 };
+                let count = jobs.count_max;
                 let text = format!(
-                    "`{stream}`: its retention of {} here can remove {count} delayed jobs of `{group}` before they are \
-                     due. Keep its messages longer",
+                    "`{stream}`: its retention of {} here can remove up to {count} delayed jobs of `{group}` before \
+                     they are due. Keep its messages longer",
                     readable_duration(retention)
                 );
                 let stream = stream.to_owned();
                 let fact = LinkFact { stream, group, count: Some(count), ..fact(FactKind::RetentionTooShort, text) };
-                problems.push(Problem { fact, effect: Effect::NeedsForce });
+                problems
+                    .push(Problem { fact, effect: if jobs.is_certain { Effect::NeedsForce } else { Effect::Warns } });
             }
         }
         problems

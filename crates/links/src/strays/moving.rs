@@ -120,6 +120,7 @@ impl Links {
         let Some(source) = &stream.stored.mirrored else {
             let partition = self.partition_for_strays(stream.name(), partition.get())?;
             let authorize = |request| Ok(Authorized::internal(request));
+            self.check_delays(stream.name(), &records)?;
             return self.store_strays(stream.name(), partition, &id_prefix, records, authorize).await;
         };
         let link = self.link_to_source(source)?;

@@ -72,6 +72,7 @@ impl Links {
             let bytes: usize = part.records.iter().map(record_bytes).sum();
             caller.wait_for_turn(Limit::Produce, bytes as u64, None).await.map_err(LinkError::unavailable)?;
             let authorize = |request| caller.admit(request).map_err(|error| LinkRefusal::SourceRefused.because(error));
+            self.check_delays(&stream, &part.records)?;
             self.store_strays(&stream, partition, &id_prefix, part.records, authorize).await?;
             rest = part.rest;
         }
@@ -88,6 +89,17 @@ impl Links {
         }
     }
 
+    /// Fails if retention would remove one of these jobs before it is due. They then stay strays, so the operator can
+    /// keep messages longer and try again.
+    pub(super) fn check_delays(&self, stream: &str, strays: &[Record]) -> Result<(), LinkError> {
+        let now = self.local().now();
+        for Record { key, value, headers, .. } in strays.iter().filter_map(|stray| stray.clone().to_store_anew(now)) {
+            let checked = self.local().check_delay_of_copy(stream, &Message { key, value, headers });
+            checked.map_err(|error| invalid(format_args!("`{stream}` refuses a stray: {error}")))?;
+        }
+        Ok(())
+    }
+
     /// Publishes strays in this cluster, without those that have expired, and returns when they are committed.
     pub(super) async fn store_strays(
         &self,
@@ -100,12 +112,7 @@ impl Links {
         let now = self.local().now();
         // A new log counts delays and times to live anew, so each stray keeps only what is left of them.
         let records = Vec::from_iter(records.into_iter().filter_map(|record| record.to_store_anew(now)));
-        let messages = Vec::from_iter(records.iter().map(|record| message_of(id_prefix, record.clone())));
-        // A refused job stays a stray, so the operator can keep messages longer and try again.
-        for message in &messages {
-            let checked = self.local().check_delay_of_copy(stream, message);
-            checked.map_err(|error| invalid(format_args!("`{stream}` refuses a stray: {error}")))?;
-        }
+        let messages = records.iter().map(|record| message_of(id_prefix, record.clone())).collect();
         let offsets = self.local().publish_for(stream, partition, messages, &authorize).await?;
 
         // A cluster that is the source again may remember the ids of its own strays. It has then taken a copy for a

@@ -107,6 +107,7 @@ async fn replays_go_to_a_renamed_mirror_and_not_to_another_stream_of_its_name() 
     us.run("streams create billing.dead").await;
     us.run("links mirror eu billing.dead --as eu-%").await;
     us.run("links mirror eu orders").await;
+    us.run("links mirror eu parcels").await;
     us.until_values("eu-billing.dead", "a b c").await;
     us.run("links switch orders").await;
     us.publish("orders", "d").await;

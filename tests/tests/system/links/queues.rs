@@ -287,6 +287,16 @@ async fn a_stray_that_retention_would_remove_before_it_is_due_is_kept() {
 }
 
 #[tokio::test]
+async fn a_reset_saves_a_stray_with_a_long_delay() {
+    let (eu, us) = mirrored("--retention-max-age 1000h").await;
+    eu.proxy.cut(true);
+    eu.publish_delayed("stray", MONTH).await;
+    super::strays::take_over_and_rejoin(&eu, &us).await;
+    eu.run("links reset orders --yes").await;
+    eu.until_values("orders.strays", "stray").await;
+}
+
+#[tokio::test]
 async fn a_grpc_worker_with_a_job_in_hand_goes_on_when_its_address_leads_to_the_other_cluster() {
     let (eu, us) = mirrored("").await;
     eu.run("streams create other").await;

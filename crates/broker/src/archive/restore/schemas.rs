@@ -32,13 +32,15 @@ pub(super) struct Schemas {
 impl Schemas {
     /// Compares the old registry with this cluster's. Nothing is changed.
     pub(super) async fn plan(broker: &Broker, plan: &Plan) -> Result<Self, ArchiveCallError> {
-        let Some(stream) = plan.catalogue.streams.iter().find(|stream| stream.definition.name.as_str() == SCHEMAS.name)
-        else {
-            return Ok(Self::default());
-        };
         let is_checked =
             |planned: &&Planned| SchemaSettings::of(&planned.stream.definition.overrides.topic_configs).is_on();
         let checked = plan.streams.iter().find(is_checked).map(|planned| &planned.stream.definition.name);
+        let Some(stream) = plan.catalogue.streams.iter().find(|stream| stream.definition.name.as_str() == SCHEMAS.name)
+        else {
+            // A check without `__schemas` has used an outside registry.
+            let has_own_ids = !broker.schemas().is_outside() && !plan.is_of_own_archive(&broker.node);
+            return Ok(Self { has_other_ids: checked.is_some() && has_own_ids, ..Self::default() });
+        };
         if plan.request.mode.is_mount() {
             // The old cluster goes on giving out ids, so no copy of them would stay right.
             let note = "a mount brings no schemas: decode its messages with the registry of their own cluster";
@@ -83,8 +85,13 @@ impl Schemas {
     }
 
     /// Marks the planned messages whose ids are of another registry, so that no reader decodes them with this one.
-    pub(super) fn mark_other_ids(&self, broker: &Broker, plan: &mut Plan) {
+    pub(super) fn mark_other_ids(&mut self, broker: &Broker, plan: &mut Plan) {
         let marks_all = self.has_other_ids && broker.check_level(LINK_VERSIONS_LEVEL).is_ok();
+        if marks_all {
+            let note = "values with a schema id are not decoded here. If the registry here has the same ids, run `streams \
+                        alter --same-schema-ids`";
+            self.notes.push(note.to_owned());
+        }
         let now = broker.node.replicas.clock.now();
         for Planned { stream, .. } in &mut plan.streams {
             let configs = &mut stream.definition.overrides.topic_configs;

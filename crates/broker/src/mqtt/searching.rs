@@ -93,7 +93,7 @@ struct Scan<'a> {
     removal: Removal,
     topics: BTreeMap<&'a [u8], TopicScan<'a>>,
     next: Offset,
-    /// The end of the last offsets without records. Compaction leaves such holes, and so do the markers of transactions.
+    /// The end of the last offsets without records. Compaction and the markers of transactions leave such holes.
     hole_end: Offset,
     /// The end of the last offsets that are damaged, or before the start of the log.
     gap_end: Option<Offset>,
@@ -105,8 +105,8 @@ struct TopicScan<'a> {
     last_equal: BTreeMap<&'a [u8], BTreeMap<SessionKey, Option<Offset>>>,
     /// The starts of the candidates that are not in `successors` yet.
     open_starts: BTreeSet<Offset>,
-    /// For the start of a candidate, the topic's first record that follows a hole after that start. Compaction removes a
-    /// message only for a later one with its key.
+    /// For the start of a candidate, the topic's first record that follows a hole after that start. Compaction removes
+    /// a message only for a later one with its key.
     successors: BTreeMap<Offset, Offset>,
 }
 

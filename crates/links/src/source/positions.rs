@@ -57,14 +57,7 @@ impl Links {
         all.retain(may_see);
         shared.groups.retain(may_see);
         all.retain(|group| request.knows_reports || !group.queue.takes_reports());
-        for group in &mut all {
-            if let Outputs::Streams(names) = &mut group.outputs {
-                let shown = |name: &String| {
-                    if caller.sees(Resource::stream(name)) { name.clone() } else { HIDDEN_OUTPUT.to_owned() }
-                };
-                *names = names.iter().map(shown).collect();
-            }
-        }
+        all.iter_mut().for_each(|group| hide_outputs(caller, group));
         // An earlier release would fail at such a queue in each round, and never reach the positions behind it.
         all.retain(|group| request.knows_order_and_pause || !group.queue.needs_delays_level());
 
@@ -133,6 +126,15 @@ impl Links {
             is_same
         });
         FoundPositions { groups: all, failure }
+    }
+}
+
+fn hide_outputs(caller: &Caller, group: &mut Positions) {
+    if let Outputs::Streams(names) = &mut group.outputs {
+        let shown = |name: &String| {
+            if caller.sees(Resource::stream(name)) { name.clone() } else { HIDDEN_OUTPUT.to_owned() }
+        };
+        *names = names.iter().map(shown).collect();
     }
 }
 

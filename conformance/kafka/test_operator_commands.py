@@ -90,13 +90,23 @@ def test_a_group_moves_and_has_the_same_lag_everywhere(server, protocol):
     assert command(server, "groups", "delete", "billing", "--stream=jobs", "--yes") is None
 
 
+def post_when_available(url, body):
+    """A new cluster still spreads its leaders. A server answers 503 while the partition with the positions moves."""
+
+    def answer():
+        response = HTTP.post(url, json=body)
+        return None if response.status_code == 503 else response
+
+    return wait_until(answer, "an answer other than 503").raise_for_status().json()
+
+
 @pytest.mark.parametrize("protocol", ["liftbridge", "kafka"])
 def test_each_server_of_a_cluster_can_correct_the_move_of_another(cluster, protocol):
     fill(cluster.a)
     path = f"v1/groups/billing/move?protocol={protocol}"
     before = None
     for server, to in zip([*cluster, *cluster], [9, 8, 7, 6, 5, 4], strict=True):
-        moved = HTTP.post(f"{server.url}/{path}", json={"stream": "jobs", "to": to}).raise_for_status().json()
+        moved = post_when_available(f"{server.url}/{path}", {"stream": "jobs", "to": to})
         assert moved["partitions"] == [{"partition": 0, "from": before, "to": to}]
         before = to
 

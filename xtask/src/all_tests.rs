@@ -107,6 +107,10 @@ fn cargo_test(arguments: &[&str]) -> Result<Command, Failure> {
     let mut command = cargo(arguments.iter().copied());
     // With this variable, a test fails if a program that it needs is missing.
     command.env("CI", "true");
+    // It also makes cargo give up incremental builds, and compile again all that the steps before have built.
+    if std::env::var_os("CI").is_none() && std::env::var_os("CARGO_INCREMENTAL").is_none() {
+        command.env("CARGO_INCREMENTAL", "1");
+    }
     command.env("LIFTBRIDGE_BIN_DIR", build_programs(&["liftbridged", "liftbridge-admin", "liftbridge"], false)?);
     Ok(command)
 }

@@ -18,7 +18,7 @@ use liftbridge_proto::v1::{DescribeSourceRequest, LinkedStreamStatus, SourceDesc
 use liftbridge_types::StreamId;
 use tokio::time::Instant;
 
-pub(crate) use self::adopting::{MatchedStream, NewMirror};
+pub(crate) use self::adopting::{MatchedStream, NewMirror, SideStream};
 pub(crate) use self::following::matching_pattern;
 pub(crate) use self::positions::{QueueComparison, SyncMode};
 pub(crate) use self::takeovers::TakeoverWork;

@@ -23,6 +23,23 @@ const COMPACTED_MERGES_MAX: usize = 16;
 /// For how long a stream of conflicts or strays recognises a message that comes again.
 const SIDE_STREAM_WINDOW: Duration = Duration::from_mins(10);
 
+/// A stream beside `NAME`, for messages that `NAME` does not keep.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SideStream {
+    Conflicts,
+    Strays,
+}
+
+impl SideStream {
+    /// What follows after `NAME.` in its name.
+    pub(crate) const fn suffix(self) -> &'static str {
+        match self {
+            Self::Conflicts => "conflicts",
+            Self::Strays => "strays",
+        }
+    }
+}
+
 /// A stream of a source, and the pattern that has chosen it.
 #[derive(Clone, Copy)]
 pub(crate) struct MatchedStream<'a> {
@@ -301,9 +318,9 @@ impl Links {
         ))
     }
 
-    /// The stream `NAME.suffix`, for messages that `NAME` does not keep. It is created if necessary.
-    pub(crate) async fn ensure_side_stream(&self, of: &Stream, suffix: &str) -> Result<String, LinkError> {
-        let name = format!("{}.{suffix}", of.name());
+    /// Creates the side stream if necessary, and returns its name.
+    pub(crate) async fn ensure_side_stream(&self, of: &Stream, side: SideStream) -> Result<String, LinkError> {
+        let name = format!("{}.{}", of.name(), side.suffix());
         // `of` may be from before encryption was turned on.
         let is_encrypted = self.is_encrypted(of.name());
         if is_encrypted {
@@ -312,6 +329,8 @@ impl Links {
         if self.stream(&name).is_none() {
             let encryption = if is_encrypted { Some(true) } else { of.agreed.overrides.encryption };
             let duplicate_window = Some(SIDE_STREAM_WINDOW);
+            // A saved stray has no other copy. It stays until an operator publishes or discards it.
+            let no_limit = (side == SideStream::Strays).then_some(0);
             let stream = CreateStream {
                 name: StreamName::new(&name).map_err(bad_name)?,
                 subject: Subject::new(&name).map_err(bad_name)?,
@@ -322,6 +341,9 @@ impl Links {
                     encryption,
                     duplicate_window,
                     compact_enabled: Some(false),
+                    retention_max_age: no_limit.map(Duration::from_secs),
+                    retention_max_bytes: no_limit,
+                    retention_max_messages: no_limit,
                     ..SettingOverrides::default()
                 },
                 at: self.local().now(),

@@ -23,6 +23,7 @@ use super::last_merged::LastMerged;
 use super::local_writes::LocalWrites;
 use super::merge_check::IncompleteCheck;
 use super::{Fetcher, invalid_batch, not_stored, verified_batches};
+use crate::controller::SideStream;
 use crate::copy_call::{ReceivedPiece, Slot};
 use crate::facts::Cause;
 use crate::rules::conflicts::{ConflictPolicy, LocalWrite, Version, producer_of};
@@ -381,7 +382,7 @@ impl Merge<'_> {
 
         // The losers are reported first. The append moves the position past them, so a crash would lose the reports.
         if !reports.is_empty() {
-            let name = fetcher.links.ensure_side_stream(&fetcher.stream, "conflicts").await?;
+            let name = fetcher.links.ensure_side_stream(&fetcher.stream, SideStream::Conflicts).await?;
             fetcher.links.local().publish(&name, PartitionId::default(), reports).await?;
         }
         match fetcher.append(merged).await? {

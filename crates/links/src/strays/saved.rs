@@ -13,10 +13,11 @@ use super::moving::{Destination, id_prefix};
 use super::{StrayAction, StrayCommand, add_fate, invalid, left};
 use crate::Links;
 use crate::commands::{CommandResult, Selection};
+use crate::controller::SideStream;
 use crate::facts::{FactKind, StrayFate, fact};
 use crate::stored::Stream;
 
-const SUFFIX: &str = "strays";
+const SUFFIX: &str = SideStream::Strays.suffix();
 
 /// It has the partition that a saved stray comes from.
 const PARTITION_HEADER: &str = "Liftbridge-Stray-Partition";
@@ -58,7 +59,7 @@ impl Links {
         partition: PartitionId,
         mut records: Vec<Record>,
     ) -> Result<(), LinkError> {
-        let name = self.ensure_side_stream(stream, SUFFIX).await?;
+        let name = self.ensure_side_stream(stream, SideStream::Strays).await?;
         for record in &mut records {
             // The strays of a former source have this cluster's own ids, whatever the mirror's marks say.
             if !stream.stored.was_source {

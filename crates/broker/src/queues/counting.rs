@@ -78,7 +78,12 @@ impl LinkCalls<'_> {
         let stored_too_early = latest_due.minus(retention);
         let too_old = passed_before(LogPosition::Time(stored_too_early)).await?;
         let count_max = too_old.iter().map(|passed| passed.jobs.delayed).sum();
-        Ok((count_max > 0).then(|| JobsDueTooLate { count_max, is_certain: stored_too_early > self.now() }))
+        // If all jobs of its partition are too old for the latest due time, so is the job that has this time.
+        let loses_latest = |(all, too_old): (&PassedJobs, &PassedJobs)| {
+            all.latest_due == Some(latest_due) && too_old.jobs.delayed == all.jobs.delayed
+        };
+        let is_certain = all.iter().zip(&too_old).any(loses_latest);
+        Ok((count_max > 0).then_some(JobsDueTooLate { count_max, is_certain }))
     }
 }
 

@@ -256,3 +256,36 @@ async fn a_mirror_that_would_remove_a_delayed_job_before_it_is_due_is_not_ready(
     us.run("streams alter orders --retention-max-age 4h").await;
     until_kinds(&us, &[]).await;
 }
+
+#[tokio::test]
+async fn a_job_that_a_mirror_removes_before_it_is_due_fails_the_check_at_any_age() {
+    let (eu, us) = mirrored("").await;
+    eu.link("us", &us).await;
+    us.run("links mirror eu orders --own retention-max-age").await;
+    eu.run("queues create billing --streams orders").await;
+    eu.run("publish orders job --delay 3h --ack all").await;
+    assert!(eu.take("billing", 1).await.is_empty());
+    let delayed = async || Some(us.client.describe_queue("billing").await.ok()?.partitions.pop()?.delayed);
+    until(delayed, |delayed| *delayed == Some(1)).await;
+
+    // The job is older than the 10 ms that are missing, so a message that is stored now would last until it is due.
+    us.run("streams alter orders --retention-max-age 10799990ms").await;
+    assert_eq!(until_kinds(&us, &["retention-too-short"]).await["takeover"], "not-ready");
+}
+
+#[tokio::test]
+async fn a_longer_retention_does_not_hide_a_delayed_job_that_the_mirror_has_removed() {
+    let (eu, us) = mirrored("--segment-max-age 1s --cleaner-interval 1s").await;
+    eu.link("us", &us).await;
+    us.run("links mirror eu orders --own retention-max-age").await;
+    eu.run("queues create billing --streams orders").await;
+    eu.run("publish orders job --delay 3h --ack all").await;
+    assert!(eu.take("billing", 1).await.is_empty());
+    let delayed = async || Some(us.client.describe_queue("billing").await.ok()?.partitions.pop()?.delayed);
+    until(delayed, |delayed| *delayed == Some(1)).await;
+
+    us.run("streams alter orders --retention-max-age 1s").await;
+    us.until_values("orders", "").await;
+    us.run("streams alter orders --retention-max-age 0").await;
+    assert_eq!(until_kinds(&us, &["queue-lacks-jobs"]).await["takeover"], "not-ready");
+}

@@ -294,6 +294,9 @@ async fn a_reset_saves_a_stray_with_a_long_delay() {
     super::strays::take_over_and_rejoin(&eu, &us).await;
     eu.run("links reset orders --yes").await;
     eu.until_values("orders.strays", "stray").await;
+    let settings = eu.client.stream_settings("orders.strays").await.unwrap();
+    let age = settings.iter().find(|it| it.setting == liftbridge_client::StreamSetting::RetentionMaxAge).unwrap();
+    assert_eq!(age.value, "0", "the default retention would remove the job before it is due");
 }
 
 #[tokio::test]

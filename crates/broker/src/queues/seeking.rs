@@ -248,7 +248,10 @@ impl QueueCalls<'_> {
             PartitionChange::Seek(offset, delayed) => {
                 let status = reader.replica.status();
                 let offset = offset.min(status.high_watermark).max(status.log_start);
-                active.change(|inner| inner.dispatcher.seek(stream_partition, offset, delayed))?
+                active.change(|inner| {
+                    inner.dispatcher.miss_removed_before_seek(stream_partition, status.log_start);
+                    inner.dispatcher.seek(stream_partition, offset, delayed)
+                })?
             }
             PartitionChange::Redeliver(originals) => {
                 let offsets = existing_offsets(&reader, originals, &mut changed.gone).await?;

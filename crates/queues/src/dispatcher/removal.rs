@@ -46,6 +46,20 @@ impl Dispatcher {
         }
     }
 
+    /// Counts all unfinished messages before `log_start` as missed. Usually the next read does that, but after a seek
+    /// no read begins there. A queue with workers refuses the seek, so it stays as it is.
+    pub fn miss_removed_before_seek(&mut self, stream_partition: StreamPartition, log_start: Offset) {
+        let Some(next_offset) = self.head(stream_partition).map(|head| head.next_offset) else { return };
+        if !self.workers.is_empty() {
+            return;
+        }
+        self.drop_removed(stream_partition, log_start);
+        if next_offset < log_start {
+            self.set_next_offset(stream_partition, log_start);
+            self.count_missed(stream_partition, log_start.since(next_offset));
+        }
+    }
+
     /// Makes the deferred messages among `offsets` done, and returns how many there were.
     pub(super) fn remove_deferred(&mut self, stream_partition: StreamPartition, offsets: &Range<Offset>) -> u64 {
         let mut total = 0;

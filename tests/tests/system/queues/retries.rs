@@ -101,6 +101,17 @@ async fn removed_messages_are_counted_as_missed() {
 }
 
 #[tokio::test]
+async fn a_seek_keeps_the_count_of_missed_messages_that_no_worker_has_asked_for() {
+    let shop = Shop::start("").await;
+    shop.publish(0..6).await;
+    shop.run("streams truncate orders --partition 0 --before 4 --yes").await;
+    for position in ["earliest", "5", "earliest"] {
+        shop.run(&format!("queues seek billing --to {position} --yes")).await;
+        assert_eq!(shop.client.describe_queue("billing").await.unwrap().partitions[0].missed, 4, "{position}");
+    }
+}
+
+#[tokio::test]
 async fn messages_that_get_the_offsets_of_those_lost_in_a_power_cut_are_given() {
     let shop = Shop::start("").await;
     shop.run("streams alter orders --sync never").await;

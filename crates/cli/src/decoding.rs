@@ -1,6 +1,6 @@
 //! Turns the keys and values of a stream into JSON by their schemas.
 
-use liftbridge_client::{Client, ReceivedMessage};
+use liftbridge_client::{Client, ReceivedMessage, SchemaError};
 use liftbridge_commitlog::empty_means_null;
 use liftbridge_schemas::{
     DataType, Decoded, DecodedMessage, Decoder, KEY_ID_HEADER, KeyDecoder, OTHER_REGISTRY_HEADER, OtherRegistries,
@@ -63,6 +63,10 @@ impl<'a> Encoded<'a> {
 
 impl Decoding {
     pub(crate) async fn begin(client: &Client, stream: &str) -> Result<Self, Failure> {
+        Ok(Self::of_current_cluster(client, stream).await?)
+    }
+
+    async fn of_current_cluster(client: &Client, stream: &str) -> Result<Self, SchemaError> {
         let connection_count = client.connection_count();
         let settings = checks_of(client, stream).await?.unwrap_or_else(|| SchemaSettings::of(&TopicConfigs::default()));
         Ok(Self {
@@ -76,17 +80,25 @@ impl Decoding {
         })
     }
 
-    /// A new connection may lead to another cluster, whose registry has other schemas under the same ids. After a
-    /// failure, the next message tries again.
-    async fn follow_cluster(&mut self) {
-        if self.connection_count == self.client.connection_count() {
-            return;
-        }
-        self.schemas.forget_all();
-        if let Ok(mut renewed) = Self::begin(&self.client, &self.stream).await {
+    /// A new connection may lead to another cluster, whose registry has other schemas under the same ids.
+    pub(crate) fn has_new_connection(&self) -> bool {
+        self.connection_count != self.client.connection_count()
+    }
+
+    /// After a failure, nothing may be decoded, and the next message tries again.
+    async fn follow_cluster(&mut self) -> Result<(), SchemaError> {
+        if self.has_new_connection() {
+            let mut renewed = Self::of_current_cluster(&self.client, &self.stream).await?;
             renewed.schemas.named_types = self.schemas.named_types;
             *self = renewed;
         }
+        Ok(())
+    }
+
+    fn withhold(&mut self, error: SchemaError) -> DecodedMessage {
+        let reason = format!("cannot get the stream's schema settings: {error}");
+        self.schemas.note_obstacle(error);
+        DecodedMessage { key: None, value: Some(Err(reason)) }
     }
 
     /// Fails if a part has a schema id that only the registry of another cluster can explain.
@@ -101,13 +113,17 @@ impl Decoding {
 
     /// A value without a schema gets a reason.
     pub(crate) async fn decode(&mut self, message: &Encoded<'_>) -> DecodedMessage {
-        self.follow_cluster().await;
+        if let Err(error) = self.follow_cluster().await {
+            return self.withhold(error);
+        }
         DecodedMessage { key: self.decode_key(message).await, value: self.decode_value(message).await }
     }
 
     /// A value without a schema stays as it is. The schemas tell afterwards whether an obstacle has left a part out.
     pub(crate) async fn decode_if_encoded(&mut self, message: &Encoded<'_>) -> DecodedMessage {
-        self.follow_cluster().await;
+        if let Err(error) = self.follow_cluster().await {
+            return self.withhold(error);
+        }
         self.schemas.forget_obstacle();
         if self.values.expects_schema(message.part(message.value, VALUE_ID_HEADER)) {
             return self.decode(message).await;

@@ -10,8 +10,6 @@ use liftbridge_client::{
 use liftbridge_schemas::{Bundle, LookupAnswer, NamedTypes, ResolvedSchema, Schema, SchemaLookup, ValidateError};
 use liftbridge_types::internal_streams::SCHEMAS;
 
-use crate::failure::Failure;
-
 /// At this number all answers are dropped. Values of any bytes can name endless ids.
 const NAMES_MAX: usize = 1024;
 /// For how long an answer counts that can change: a miss, a failure, or the latest version.
@@ -37,10 +35,10 @@ struct Known {
 
 /// The checks of a stream. `None` if the server does not tell them, as an older one. The command then goes on without
 /// them, and reports a missing stream or right in its own way.
-pub(crate) async fn checks_of(client: &Client, stream: &str) -> Result<Option<SchemaSettings>, Failure> {
+pub(crate) async fn checks_of(client: &Client, stream: &str) -> Result<Option<SchemaSettings>, SchemaError> {
     match client.stream_checks(stream).await {
         Err(SchemaError::Call(error)) if !error.retryable() => Ok(None),
-        checks => Ok(Some(checks?)),
+        checks => checks.map(Some),
     }
 }
 
@@ -84,9 +82,8 @@ impl KnownSchemas {
         }
     }
 
-    /// Makes the next work ask for each schema again.
-    pub(crate) fn forget_all(&mut self) {
-        self.answers.clear();
+    pub(crate) fn note_obstacle(&mut self, error: SchemaError) {
+        self.obstacle = Some(error);
     }
 
     pub(crate) fn forget_obstacle(&mut self) {

@@ -35,11 +35,12 @@ impl Schemas {
         let is_checked =
             |planned: &&Planned| SchemaSettings::of(&planned.stream.definition.overrides.topic_configs).is_on();
         let checked = plan.streams.iter().find(is_checked).map(|planned| &planned.stream.definition.name);
+        // A check without any stored schema has used an outside registry.
+        let has_outside_ids =
+            checked.is_some() && !broker.schemas().is_outside() && !plan.is_of_own_archive(&broker.node);
         let Some(stream) = plan.catalogue.streams.iter().find(|stream| stream.definition.name.as_str() == SCHEMAS.name)
         else {
-            // A check without `__schemas` has used an outside registry.
-            let has_own_ids = !broker.schemas().is_outside() && !plan.is_of_own_archive(&broker.node);
-            return Ok(Self { has_other_ids: checked.is_some() && has_own_ids, ..Self::default() });
+            return Ok(Self { has_other_ids: has_outside_ids, ..Self::default() });
         };
         if plan.request.mode.is_mount() {
             // The old cluster goes on giving out ids, so no copy of them would stay right.
@@ -58,7 +59,7 @@ impl Schemas {
             notes.push(lack.to_owned());
         }
         if old.schema_count() == 0 {
-            return Ok(Self { notes, ..Self::default() });
+            return Ok(Self { old: None, has_other_ids: has_outside_ids, notes });
         }
 
         let obstacle = obstacle(broker, &old).await?;

@@ -102,15 +102,15 @@ impl<'a> Rows<'a> {
 
     /// Fails if the schema is out of reach. The message would stay undecoded in its file for good.
     async fn decode(&mut self, message: &Encoded<'_>) -> Result<DecodedMessage, Failure> {
+        if self.types.len() >= TYPES_MAX || self.decoding.has_new_connection() {
+            self.types.clear();
+        }
+        let mut decoded = self.decoding.decode_if_encoded(message).await;
         if !self.allows_other_registry {
             for part in [MessagePart::Value, MessagePart::Key] {
                 self.decoding.check_registry(message, part).map_err(Failure::IdOfOtherRegistry)?;
             }
         }
-        if self.types.len() >= TYPES_MAX {
-            self.types.clear();
-        }
-        let mut decoded = self.decoding.decode_if_encoded(message).await;
         if let Some(key) = &decoded.key
             && self.learn_type(MessagePart::Key, key).await.is_err()
         {

@@ -1,86 +1,65 @@
 //! The fields of a JSON value, and conditions on them such as `temp > 20 and origin = JFK`.
 
+mod parse;
+
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use liftbridge_ingest_formats::{JsonMember, json_items, json_members, json_string};
 use memchr::memmem;
 
-use crate::refusal::{Refusal, quoted};
+use crate::refusal::Refusal;
 
-const CONDITIONS_MAX: usize = 16;
 /// The most names in the path of a field. Each level parses its part of the value again.
 const DEPTH_MAX: usize = 8;
 
-/// The longer signs come first.
-const COMPARISONS: [(&str, Comparison); 8] = [
-    ("!=", Comparison::Differs),
-    ("==", Comparison::Order(Ordering::is_eq)),
-    ("<=", Comparison::Order(Ordering::is_le)),
-    (">=", Comparison::Order(Ordering::is_ge)),
-    ("=", Comparison::Order(Ordering::is_eq)),
-    ("<", Comparison::Order(Ordering::is_lt)),
-    (">", Comparison::Order(Ordering::is_gt)),
-    ("~", Comparison::Contains),
-];
+/// What the fields of a value must be.
+#[derive(Debug)]
+pub(super) enum Condition {
+    Comparison(Comparison),
+    All(Vec<Self>),
+    Any(Vec<Self>),
+}
+
+/// A field, and what it must be.
+#[derive(Debug)]
+pub(super) struct Comparison {
+    path: String,
+    operator: Operator,
+    wanted: String,
+    /// Whether `wanted` is only a text. Without quotes it may be a number, `true`, `false` or `null`.
+    is_quoted: bool,
+}
 
 #[derive(Clone, Copy, Debug)]
-enum Comparison {
+enum Operator {
     Order(fn(Ordering) -> bool),
     Differs,
     /// Whatever the case of the letters.
     Contains,
 }
 
-/// A field, and what it must be.
-#[derive(Debug)]
-pub(super) struct Condition {
-    path: String,
-    comparison: Comparison,
-    wanted: String,
-    /// Whether `wanted` is only a text. Without quotes it may be a number, `true`, `false` or `null`.
-    is_quoted: bool,
-}
-
 impl Condition {
-    pub(super) fn parse_all(text: &str) -> Result<Vec<Self>, Refusal> {
-        let (mut conditions, mut rest) = (Vec::new(), text.trim());
-        while !rest.is_empty() {
-            let example = "such as `temp > 20 and origin = JFK`, with =, !=, <, <=, >, >= or ~";
-            let wrong = || Refusal::bad_parameter(format!("{} is no condition on fields, {example}", quoted(rest)));
-            let (condition, after) =
-                Self::parse(rest).filter(|_| conditions.len() < CONDITIONS_MAX).ok_or_else(wrong)?;
-            conditions.push(condition);
-            rest = after.trim();
-        }
-        Ok(conditions)
-    }
-
-    /// The first condition, and the text after its `and`.
-    fn parse(text: &str) -> Option<(Self, &str)> {
-        let (path, rest) = match in_quotes(text) {
-            Some(found) => found,
-            None => text.split_at(text.find(['=', '!', '<', '>', '~'])?),
-        };
-        let rest = rest.trim_start();
-        let (sign, comparison) = COMPARISONS.into_iter().find(|(sign, _)| rest.starts_with(sign))?;
-        let rest = rest[sign.len()..].trim_start();
-        let is_quoted = in_quotes(rest).is_some();
-        let (literal, rest) = in_quotes(rest).unwrap_or(("", rest));
-        let and = rest.to_ascii_lowercase().find(" and ");
-        let (bare, after) = and.map_or((rest, ""), |at| (&rest[..at], &rest[at + " and ".len()..]));
-        let (path, bare) = (path.trim(), bare.trim());
-        let has_or = bare.to_ascii_lowercase().contains(" or ");
-        let wanted = if is_quoted { literal } else { bare }.to_owned();
-        (!path.is_empty() && is_quoted == bare.is_empty() && !has_or)
-            .then(|| (Self { path: path.to_owned(), comparison, wanted, is_quoted }, after))
+    /// `None` for a blank text.
+    pub(super) fn parse(text: &str) -> Result<Option<Self>, Refusal> {
+        if text.trim().is_empty() { Ok(None) } else { parse::condition(text).map(Some) }
     }
 
     /// A value that is no object meets no condition.
-    pub(super) fn all_hold(conditions: &[Self], json: &str) -> bool {
-        json_members(json).is_some_and(|members| conditions.iter().all(|it| it.holds(field(&members, &it.path))))
+    pub(super) fn holds(&self, json: &str) -> bool {
+        json_members(json).is_some_and(|members| self.holds_for(&members))
     }
 
+    fn holds_for(&self, members: &[JsonMember<'_>]) -> bool {
+        match self {
+            Self::Comparison(comparison) => comparison.holds(field(members, &comparison.path)),
+            Self::All(parts) => parts.iter().all(|part| part.holds_for(members)),
+            Self::Any(alternatives) => alternatives.iter().any(|alternative| alternative.holds_for(members)),
+        }
+    }
+}
+
+impl Comparison {
     /// A missing field counts as null.
     fn holds(&self, json: Option<&str>) -> bool {
         let json = json.unwrap_or("null");
@@ -88,25 +67,23 @@ impl Condition {
         let order = || match (&string, order_of_numbers(json, &self.wanted)) {
             (Some(text), _) if self.is_quoted => Some((**text).cmp(&self.wanted)),
             _ if self.is_quoted => None,
-            (None, order) => order.or((json == self.wanted).then_some(Ordering::Equal)),
+            (None, order) => {
+                let is_word = matches!(json, "true" | "false" | "null") && json.eq_ignore_ascii_case(&self.wanted);
+                order.or((is_word || json == self.wanted).then_some(Ordering::Equal))
+            }
             // Protobuf has large numbers in quotes. Other texts, such as `NA`, are neither above nor below a number.
             (Some(text), _) if number(&self.wanted).is_some() => order_of_numbers(text, &self.wanted),
             (Some(text), _) => Some((**text).cmp(&self.wanted)),
         };
-        match self.comparison {
-            Comparison::Order(fits) => order().is_some_and(fits),
-            Comparison::Differs => order() != Some(Ordering::Equal),
-            Comparison::Contains => {
+        match self.operator {
+            Operator::Order(fits) => order().is_some_and(fits),
+            Operator::Differs => order() != Some(Ordering::Equal),
+            Operator::Contains => {
                 let text = lower_case(string.as_deref().unwrap_or(json).as_bytes());
                 json != "null" && memmem::find(&text, &lower_case(self.wanted.as_bytes())).is_some()
             }
         }
     }
-}
-
-/// The text between two quotes at the start, and the text after them.
-fn in_quotes(text: &str) -> Option<(&str, &str)> {
-    ['"', '\''].into_iter().find_map(|quote| text.strip_prefix(quote)?.split_once(quote))
 }
 
 fn number(text: &str) -> Option<f64> {
@@ -163,7 +140,7 @@ mod tests {
         "note": null, "a.b": 1, "who": {"name": "Zo\u00eb and Ada", "tags": ["x", "y"]}, "at": "2026-12-24T10:00:00Z"}"#;
 
     fn holds(text: &str) -> bool {
-        Condition::all_hold(&Condition::parse_all(text).unwrap(), ROW)
+        Condition::parse(text).unwrap().unwrap().holds(ROW)
     }
 
     #[test]
@@ -171,18 +148,37 @@ mod tests {
         let met = "temp = 20.5; temp>9; id = 9007199254740993; id != 9007199254740992; big > 9; origin = JFK; \
                    origin == 'JFK' AND temp <= 21; on = true; note = null; none = null; origin != null; a.b = 1; \
                    who.name ~ ZOË; who.name = \"Zoë and Ada\"; who.tags.1 = y; who.tags ~ x; at >= 2026-12-24; \
-                   'a.b' < 2";
+                   'a.b' < 2; on = TRUE; note = NULL";
         met.split(';').for_each(|text| assert!(holds(text), "{text}"));
         let unmet = "temp > 100; gust > 1; gust < 1; origin = jfk; temp = '20.50'; note ~ null; none > 0; \
                      temp > 9 and on = false; who.tags.2 != null";
         unmet.split(';').for_each(|text| assert!(!holds(text), "{text}"));
-        assert!(!Condition::all_hold(&Condition::parse_all("a != 1").unwrap(), "text"));
+        assert!(!Condition::parse("a != 1").unwrap().unwrap().holds("text"));
     }
 
     #[test]
-    fn a_text_that_is_no_condition_is_refused() {
-        for text in ["temp", "= 1", "temp =", "temp ! 1", "a = 'b' c", "a = 1 or b = 2", "a = 1 and b"] {
-            assert!(Condition::parse_all(text).is_err(), "{text}");
+    fn and_binds_more_tightly_than_or_unless_brackets_say_otherwise() {
+        for (and, or) in [(" and ", " or "), ("&&", "||"), (" AND\t", " || ")] {
+            for bits in 0..8 {
+                let [a, b, c] = [1, 2, 4].map(|bit| bits & bit != 0);
+                let check = |text: String, expected: bool| assert_eq!(holds(&text), expected, "{text}");
+                check(format!("on={a}{or}on={b}{and}on={c}"), a || b && c);
+                check(format!("on={a}{and}on={b}{or}on={c}"), a && b || c);
+                check(format!("(on={a}{or}on={b}){and}on={c}"), (a || b) && c);
+                check(format!("on={a}{and}( (on={b}){or}on={c} )"), a && (b || c));
+            }
+        }
+        assert!(holds("(on = false)or(origin = 'JFK')"));
+    }
+
+    #[test]
+    fn names_and_values_need_quotes_only_if_they_look_like_a_condition() {
+        let row = r#"{"Temp (C)": 4, "first name": "Ada (Jr)", "state": "OR", "firm": "AT&T", "token": "YQ==",
+            "note": "a = b || c", "order": "O'Brien", "city": "New Orleans"}"#;
+        let met = "Temp (C) < 5; (first name = Ada (Jr)); state = OR and firm = AT&T; token = YQ==; \
+                   note = 'a = b || c'; note = “a = b || c”; order = O'Brien; city = New Orleans";
+        for text in met.split(';') {
+            assert!(Condition::parse(text).unwrap().unwrap().holds(row), "{text}");
         }
     }
 }

@@ -25,7 +25,7 @@ pub(crate) struct Filter {
     text: Vec<u8>,
     /// A name, or `name=value`.
     header: String,
-    fields: Vec<Condition>,
+    fields: Option<Condition>,
 }
 
 /// A message that has passed a filter. It has memory of its own.
@@ -53,7 +53,8 @@ impl Filter {
     /// `text_of` gives each parameter, or an empty text.
     pub(crate) fn new<'a>(text_of: impl Fn(&str) -> &'a str) -> Result<Self, Refusal> {
         let [key, text, header, fields] = ["key", "text", "header", "where"].map(text_of);
-        let (text, fields) = (lower_case(text.as_bytes()), Condition::parse_all(fields)?);
+        let text = lower_case(text.as_bytes());
+        let fields = Condition::parse(fields)?;
         Ok(Self { key: key.to_owned(), text, header: header.to_owned(), fields })
     }
 
@@ -62,7 +63,7 @@ impl Filter {
     }
 
     pub(crate) fn looks_at_values(&self) -> bool {
-        !self.text.is_empty() || !self.fields.is_empty()
+        !self.text.is_empty() || self.fields.is_some()
     }
 
     /// Whether the key and the headers pass.
@@ -80,8 +81,8 @@ impl Filter {
             self.passes_head(record).then(|| decoding.map(|it| it.decode_if_encoded(record)).unwrap_or_default())?;
         let decoded = DecodedValue::of(record, message.value);
         let value = decoded.json().map_or(&record.value[..], str::as_bytes);
-        let has_fields = self.fields.is_empty()
-            || std::str::from_utf8(value).is_ok_and(|json| Condition::all_hold(&self.fields, json));
+        let has_fields =
+            self.fields.as_ref().is_none_or(|fields| std::str::from_utf8(value).is_ok_and(|json| fields.holds(json)));
         (has_fields && self.has_text(value)).then(|| Match {
             record: record_copy(record),
             decoded,

@@ -80,3 +80,21 @@ def test_a_user_without_a_right_gets_no_figures_and_one_refusal(new_server):
     assert listed() == {"__cursors": None, "orders": 0}
     refused = server.try_admin("--user", "ada", "subscribe", "__cursors")
     assert refused.returncode == 1 and refused.stderr.count("error:") == refused.stderr.count("not authorized") == 1
+
+
+def test_publish_warns_of_indented_json_and_of_a_mixed_column(server, tmp_path):
+    def publish(text, *flags):
+        (tmp_path / "input").write_text(text, encoding="utf-8-sig", newline="\r\n")
+        done = server.try_admin("publish", "orders", "--file", tmp_path / "input", *flags)
+        assert done.returncode == 0, done.stderr
+        return done.stderr
+
+    server.create("orders")
+    assert "`jq -c '.[]' FILE`" in publish('[\n  {"id": 1}\n]\n')
+    assert counts(server)["orders"] == 3
+    assert "warning" not in publish('{"id": 1}\n[2]\n')
+    addresses = "city,zip\nLA,90210\nBoston,01234\n"
+    told = publish(addresses, "--csv", "--json-rows")
+    assert "types of the columns: city: text, zip: mixed" in told and "`--types zip:text`" in told
+    assert "warning" not in publish(addresses, "--csv", "--json-rows", "--types", "zip:text")
+    assert "types" not in publish(addresses, "--csv")

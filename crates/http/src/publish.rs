@@ -132,6 +132,10 @@ pub(super) async fn ingest(
     let (mut report, failure) = storing.finish().await;
     report.schema_id = row_schema.schema_id();
     report.columns = parser.columns().map(<[String]>::to_vec);
+    if let Some(found) = parser.type_report() {
+        report.types = found.columns;
+        report.warnings = found.warnings;
+    }
     count_rows("published", report.published - report.duplicates);
     count_rows("bad", report.refused.count);
     count_rows("failed", report.failed);

@@ -4,6 +4,7 @@ mod columns;
 mod export;
 mod field_names;
 mod fields;
+mod found_types;
 mod header;
 mod options;
 mod quoting;
@@ -16,6 +17,7 @@ use bytes::Bytes;
 use liftbridge_types::{Header, MESSAGE_ID_BYTES_MAX, MESSAGE_ID_HEADER};
 
 pub use export::Cells;
+pub use found_types::{TypeReport, TypedColumn};
 pub use options::{ColumnType, ColumnTypes, CsvOptions, HeaderRow, OptionNames, Quotes};
 
 use crate::bad_row::{Fault, Reach};
@@ -24,6 +26,7 @@ use crate::syntax::{Draft, Input, Step, Syntax, too_long};
 use columns::Columns;
 use field_names::FieldNames;
 use fields::{Dialect, Field, Split};
+use found_types::FoundTypes;
 use quoting::Quoting;
 use sample::{Sample, TwoHeaders};
 
@@ -46,6 +49,10 @@ pub(crate) struct Csv {
     header: Option<Vec<u8>>,
     repeated_header_count: u64,
     kept_mark_count: u64,
+    /// For each column, the types in the good rows so far.
+    found_types: Vec<FoundTypes>,
+    /// The types in the row that is being written. They do not count if it turns out to be bad.
+    row_types: Vec<FoundTypes>,
     quoting: Quoting,
     fields: Vec<Field>,
     /// A field without its doubled quotes.
@@ -135,6 +142,7 @@ impl Csv {
         let columns = Columns::new(names, dialect.delimiter, &self.options, self.key_field.as_deref())?;
         // With a single column, a value may well be the same word as the name.
         self.header = (is_header && columns.names.len() > 1).then(|| without_line_end(row).to_vec());
+        self.found_types = vec![FoundTypes::NONE; columns.names.len()];
         self.columns = Some(columns);
         if is_header && self.fields.iter().all(|field| field.is_quoted) {
             self.quoting = Quoting::Certain;
@@ -205,6 +213,7 @@ impl Csv {
         let Some(columns) = &self.columns else { return Ok(()) };
         let CsvOptions { keeps_rows, option_names, .. } = self.options;
         let has_marks = columns.export_timestamp.map(|column| export::has_marks(&self.fields, column));
+        self.row_types.clear();
         for (number, column) in columns.each.iter().enumerate() {
             let field = self.fields.get(number).copied().unwrap_or_default();
             let text = field.text(row, &mut self.unquoted);
@@ -219,9 +228,13 @@ impl Csv {
             }
             if !keeps_rows {
                 draft.value.extend_from_slice(&column.prefix);
-                value::write(text, field.is_quoted, column.kind, columns.decimal, option_names, &mut draft.value)
-                    .map_err(in_column)?;
+                let found =
+                    value::write(text, field.is_quoted, column.kind, columns.decimal, option_names, &mut draft.value);
+                self.row_types.push(found.map_err(in_column)?);
             }
+        }
+        for (so_far, found) in self.found_types.iter_mut().zip(&self.row_types) {
+            *so_far |= *found;
         }
         draft.value.extend_from_slice(if keeps_rows { without_line_end(row) } else { b"}" });
         Ok(())
@@ -297,6 +310,11 @@ impl Syntax for Csv {
 
     fn columns(&self) -> Option<&[String]> {
         self.columns.as_ref().map(|columns| &columns.names[..])
+    }
+
+    fn type_report(&self) -> Option<TypeReport> {
+        let names = self.columns().filter(|_| !self.options.keeps_rows)?;
+        Some(TypeReport::new(names, &self.found_types, self.options.option_names))
     }
 
     fn repeated_header_count(&self) -> u64 {

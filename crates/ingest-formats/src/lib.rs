@@ -43,7 +43,7 @@ mod testing;
 mod text_decoder;
 
 pub use bad_row::{BadRow, InputLocation, Reach};
-pub use csv::{Cells, ColumnType, ColumnTypes, CsvOptions, HeaderRow, OptionNames, Quotes};
+pub use csv::{Cells, ColumnType, ColumnTypes, CsvOptions, HeaderRow, OptionNames, Quotes, TypeReport, TypedColumn};
 pub use decompress::{ContentEncoding, DecompressError, Decompressor};
 pub use file::{
     CsvFile, CsvReading, ExportedMessage, FileError, FileMessage, LINE_BYTES_MAX, Lines, Notice, time_text,

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use liftbridge_types::{Header, Message};
 
 use crate::bad_row::{BadRow, Fault, InputLocation, Reach, shown};
-use crate::csv::Csv;
+use crate::csv::{Csv, TypeReport};
 use crate::json::Json;
 use crate::key_field;
 use crate::line_protocol::LineProtocol;
@@ -217,6 +217,11 @@ impl Parser {
     /// The names of the columns of CSV, once its header row is read.
     pub fn columns(&self) -> Option<&[String]> {
         self.syntax.columns()
+    }
+
+    /// The types in the rows of CSV so far. `None` if the rows keep their bytes, or if a schema gives the types.
+    pub fn type_report(&self) -> Option<TypeReport> {
+        if self.encoder.is_some() { None } else { self.syntax.type_report() }
     }
 
     /// Where the row begins that [`Parser::next_row`] has just given.

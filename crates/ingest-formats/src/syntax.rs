@@ -3,6 +3,7 @@
 use liftbridge_types::Header;
 
 use crate::bad_row::{Fault, Reach};
+use crate::csv::TypeReport;
 
 /// The bytes that are not read yet, or their beginning.
 #[derive(Clone, Copy, Debug)]
@@ -86,6 +87,11 @@ pub(crate) trait Syntax: Send + Sync {
 
     /// From now on, the format does not wait for later rows to judge the first ones.
     fn hurry(&mut self) {}
+
+    /// The types of the columns so far, for a format that has to guess them.
+    fn type_report(&self) -> Option<TypeReport> {
+        None
+    }
 
     /// How often the header row came again.
     fn repeated_header_count(&self) -> u64 {

@@ -3,6 +3,7 @@
 
 mod csv_arguments;
 pub(crate) mod delivery;
+mod indented_json;
 mod input;
 mod schema_encoding;
 mod transaction;

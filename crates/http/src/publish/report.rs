@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use axum::http::HeaderValue;
 use axum::response::Response;
 use liftbridge_broker::{Acked, Duplicate};
-use liftbridge_ingest_formats::BadRow;
+use liftbridge_ingest_formats::{BadRow, TypedColumn};
 use serde::{Serialize, Serializer};
 
 use super::idempotency::REPLAYED_HEADER;
@@ -36,6 +36,11 @@ pub(crate) struct Report {
     pub(super) partitions: Option<BTreeMap<u32, PartitionReport>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) columns: Option<Vec<String>>,
+    /// Empty unless the rows are CSV without a schema.
+    #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "as_object")]
+    pub(super) types: Vec<TypedColumn>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) warnings: Vec<String>,
     /// The schema that has encoded the rows.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) schema_id: Option<i32>,
@@ -120,4 +125,8 @@ fn is_zero(count: &u64) -> bool {
 
 fn as_list<S: Serializer>(partitions: &Option<BTreeMap<u32, PartitionReport>>, to: S) -> Result<S::Ok, S::Error> {
     to.collect_seq(partitions.iter().flat_map(BTreeMap::values))
+}
+
+fn as_object<S: Serializer>(columns: &[TypedColumn], to: S) -> Result<S::Ok, S::Error> {
+    to.collect_map(columns.iter().map(|column| (&column.name, column.type_name)))
 }

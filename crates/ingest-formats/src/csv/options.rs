@@ -73,6 +73,8 @@ pub struct OptionNames {
     pub short_rows: &'static str,
     /// The decimal sign follows.
     pub decimal: &'static str,
+    /// The types of columns follow, without a blank.
+    pub types: &'static str,
     /// The text is in Windows' character set for Western Europe.
     pub windows_1252: &'static str,
     /// [`Quotes::Double`].
@@ -90,6 +92,7 @@ impl Default for &'static OptionNames {
             header_first: "header=first",
             short_rows: "short_rows=null",
             decimal: "decimal=",
+            types: "types=",
             windows_1252: "Content-Type: text/csv; charset=windows-1252",
             quotes_double: "quotes=double",
             quotes_none: "quotes=none",

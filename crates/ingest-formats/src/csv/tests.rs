@@ -262,3 +262,44 @@ proptest! {
         prop_assert_eq!(&unnamed[..], &expected[..if is_refused { unnamed.len() } else { expected.len() }]);
     }
 }
+
+fn type_report(options: Options, body: &str) -> Option<TypeReport> {
+    let mut parser = crate::Parser::new(options);
+    parser.push(body.as_bytes());
+    parser.finish();
+    while parser.next_row().is_some() {}
+    parser.type_report()
+}
+
+fn type_names(report: &TypeReport) -> String {
+    Vec::from_iter(report.columns.iter().map(|it| format!("{}:{}", it.name, it.type_name))).join(" ")
+}
+
+#[test]
+fn the_types_of_the_columns_are_reported_with_a_warning_for_a_mixed_one() {
+    let body = "city,zip,temp,open,note\nLA,90210,,true,\nBoston,01234,4.5,false,\n";
+    let report = type_report(plain(), body).unwrap();
+    assert_eq!(type_names(&report), "city:text zip:mixed temp:number open:boolean note:null");
+    assert_eq!(
+        report.warnings,
+        ["column `zip` is stored as numbers and text: next time, say `types=zip:text` to get only text"]
+    );
+    let cured = type_report(with(|options| options.types = vec![("zip".to_owned(), ColumnType::Text)]), body).unwrap();
+    assert_eq!((cured.columns[1].type_name, cured.warnings), ("text", Vec::new()));
+    assert_eq!(type_report(with(|options| options.keeps_rows = true), body), None);
+}
+
+#[test]
+fn the_advice_for_mixed_columns_can_be_pasted() {
+    for (header, advice) in [("a,b", "`types=a:text,b:text`"), ("a,Zip Code", "`types=text`")] {
+        let report = type_report(plain(), &format!("{header}\n1,2\nx,y\n")).unwrap();
+        assert_eq!(report.warnings.iter().filter(|warning| warning.contains(advice)).count(), 2, "{report:?}");
+    }
+}
+
+#[test]
+fn a_bad_row_adds_no_type() {
+    let options = with(|options| options.types = vec![("temp".to_owned(), ColumnType::Number)]);
+    let report = type_report(options, "id,temp\n1,4.5\ntotal,none\n").unwrap();
+    assert_eq!(type_names(&report), "id:number temp:number");
+}

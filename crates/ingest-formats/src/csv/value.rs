@@ -1,5 +1,6 @@
 //! Decides the type of a field, and writes it as JSON. Digits are copied, never computed.
 
+use super::found_types::FoundTypes;
 use super::options::{ColumnType, OptionNames};
 use crate::bad_row::{Fault, shown};
 use crate::json_text::write_text;
@@ -15,7 +16,7 @@ enum Number {
     Possible,
 }
 
-/// Writes a field. `decimal` is the decimal sign of the file, if it is known.
+/// Writes a field, and returns its type. `decimal` is the decimal sign of the file, if it is known.
 #[inline]
 pub(super) fn write(
     text: &[u8],
@@ -24,23 +25,29 @@ pub(super) fn write(
     decimal: Option<u8>,
     names: &OptionNames,
     json: &mut Vec<u8>,
-) -> Result<(), Fault> {
+) -> Result<FoundTypes, Fault> {
     let text = if kind == ColumnType::Number { text.trim_ascii() } else { text };
-    match (kind, is_quoted) {
-        (ColumnType::Number, _) | (_, false) if text.is_empty() => json.extend_from_slice(b"null"),
-        (ColumnType::Number, _) if number(text, decimal).is_some() => write_number(text, json),
+    let found = match (kind, is_quoted) {
+        (ColumnType::Number, _) | (_, false) if text.is_empty() => FoundTypes::NONE,
+        (ColumnType::Number, _) if number(text, decimal).is_some() => FoundTypes::NUMBER,
         (ColumnType::Number, _) => {
             let hint = is_number(text).then(|| format!(": name the decimal sign with `{}`", names.decimal));
             let hint = hint.unwrap_or_default();
             return Err(Fault::new(format!("`{}` is not a number{hint}", shown(text))));
         }
-        (ColumnType::Detected, false) if matches!(text, b"true" | b"false") => json.extend_from_slice(text),
+        (ColumnType::Detected, false) if matches!(text, b"true" | b"false") => FoundTypes::BOOLEAN,
         (ColumnType::Detected, false) if decimal.is_some() && number(text, decimal) == Some(Number::Certain) => {
-            write_number(text, json);
+            FoundTypes::NUMBER
         }
+        _ => FoundTypes::TEXT,
+    };
+    match found {
+        FoundTypes::NONE => json.extend_from_slice(b"null"),
+        FoundTypes::NUMBER => write_number(text, json),
+        FoundTypes::BOOLEAN => json.extend_from_slice(text),
         _ => write_text(text, json),
     }
-    Ok(())
+    Ok(found)
 }
 
 /// Whether the text is a number with one of the decimal signs.

@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use super::exported::ExportedMessage;
 use super::{FileError, FileMessage};
 use crate::bad_row::{BadRow, InputLocation, Reach};
+use crate::csv::TypeReport;
 use crate::options::{Layout, Options};
 use crate::parser::{FORMAT_HEADER, Parser, Row};
 use crate::text_decoder::why_file_is_no_text;
@@ -53,6 +54,8 @@ pub enum Notice {
     RepeatedHeaders(u64),
     /// So many cells look marked by an export, and have kept their mark.
     KeptMarks(u64),
+    /// All rows are read, and have become JSON objects with these types.
+    Types(TypeReport),
 }
 
 impl<R: Read, N: FnMut(Notice)> CsvFile<R, N> {
@@ -144,6 +147,9 @@ impl<R: Read, N: FnMut(Notice)> CsvFile<R, N> {
         }
         if let count @ 1.. = self.parser.kept_mark_count() {
             (self.notify)(Notice::KeptMarks(count));
+        }
+        if let Some(report) = self.parser.type_report().filter(|_| self.row_count > 0 && !self.reading.is_exported) {
+            (self.notify)(Notice::Types(report));
         }
         self.parser.columns().map(drop).ok_or_else(|| FileError::in_line(1, "there is no header row"))
     }

@@ -59,6 +59,21 @@ async fn keys_choose_the_partitions_that_the_rust_client_chooses() {
 }
 
 #[tokio::test]
+async fn the_answer_to_csv_names_the_types_and_warns_of_a_mixed_column() {
+    let site = Site::start(1).await;
+    let body = "city,zip\nLA,90210\nBoston,01234\n";
+    let answer = site.publish("/csv", body).send().await.json(200);
+    assert_eq!(answer["types"], json!({"city": "text", "zip": "mixed"}));
+    assert_eq!(
+        answer["warnings"],
+        json!(["column `zip` is stored as numbers and text: next time, say `types=zip:text` to get only text"])
+    );
+    let cured = site.publish("/csv?types=zip:text", body).send().await.json(200);
+    assert_eq!(cured["types"], json!({"city": "text", "zip": "text"}));
+    assert_eq!(cured.get("warnings"), None);
+}
+
+#[tokio::test]
 async fn rows_without_a_key_stay_together_and_requests_take_turns() {
     let site = Site::start(3).await;
     for _ in 0..3 {

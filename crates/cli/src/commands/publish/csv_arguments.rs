@@ -12,6 +12,7 @@ const FLAGS: OptionNames = OptionNames {
     header_first: "--header-line 1",
     short_rows: "--short-rows null",
     decimal: "--decimal",
+    types: "--types ",
     windows_1252: "--encoding windows-1252",
     quotes_double: "--quotes double",
     quotes_none: "--quotes none",

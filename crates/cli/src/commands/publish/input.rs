@@ -10,8 +10,8 @@ use liftbridge_ingest_formats::{BadRow, Charset, CsvFile, FileError, FileMessage
 use liftbridge_types::{Message, Offset};
 use tokio::sync::mpsc;
 
-use crate::commands::publish::PublishArguments;
 use crate::commands::publish::schema_encoding::SchemaEncoding;
+use crate::commands::publish::{PublishArguments, indented_json};
 use crate::failure::{self, Failure};
 use crate::output::{note, printable};
 use crate::values;
@@ -66,7 +66,7 @@ impl Input {
             Lines::open(BufReader::new(bytes), arguments.encoding, is_file).map_err(|error| refusal(&place, error))
         };
         let lines = open(bytes)?;
-        let Some(schema) = schema else { return Self::from_iterator(lines, place) };
+        let Some(schema) = schema else { return Self::from_iterator(indented_json::warning_once(lines), place) };
         // As with CSV, a file with a bad line stores nothing.
         if is_file {
             let mut dry_run = open(Box::new(open_file(&place)?.0))?;
@@ -173,6 +173,11 @@ fn tell(place: &Path, notice: Notice) {
             "cells that look marked and have kept their `'`: {count}. That is right for an export with --exact. If \
              another program has saved the file, publish the export itself"
         )),
+        Notice::Types(report) => {
+            let types = Vec::from_iter(report.columns.iter().map(|it| format!("{}: {}", it.name, it.type_name)));
+            note!("types of the columns: {}", printable(&types.join(", ")));
+            report.warnings.iter().for_each(|warning| failure::warn(warning));
+        }
     }
 }
 

@@ -28,6 +28,9 @@ pub(crate) struct Described {
     pub(crate) value_type: ValueType,
     pub(crate) own: Option<String>,
     pub(crate) default: String,
+    /// Set if Apache Kafka would refuse the config. MirrorMaker leaves out what is read-only, and one refused config
+    /// would cost its copy all others. Kafka's tools still show and change such a config.
+    pub(crate) is_shown_read_only: bool,
 }
 
 impl Described {
@@ -39,19 +42,24 @@ impl Described {
 /// All configs of a stream with this many replicas.
 pub(crate) fn describe(overrides: &SettingOverrides, defaults: &StreamSettings, replicas: usize) -> Vec<Described> {
     let (own, schemas) = (OwnConfigs::of(overrides, defaults), SchemaSettings::of(&overrides.topic_configs));
-    let described = |config: &table::Config| Described {
-        name: config.name,
-        broker_name: config.broker_name,
-        value_type: config.values.value_type(),
-        own: own.shown(config.name).map(str::to_owned),
-        default: match config.name {
+    let described = |config: &table::Config| {
+        let own = own.shown(config.name).map(str::to_owned);
+        let default = match config.name {
             // Confluent's and Redpanda's names may have set these.
             SchemaSettings::CHECK => schemas.value.check.name().to_owned(),
             SchemaSettings::KEY_CHECK => schemas.key.check.name().to_owned(),
             SchemaSettings::SUBJECT => schemas.value.subject.clone(),
             SchemaSettings::KEY_SUBJECT => schemas.key.subject.clone(),
             _ => config.default_value(defaults, replicas),
-        },
+        };
+        Described {
+            name: config.name,
+            broker_name: config.broker_name,
+            value_type: config.values.value_type(),
+            is_shown_read_only: !config.is_portable(own.as_ref().unwrap_or(&default)),
+            own,
+            default,
+        }
     };
     CONFIGS.iter().map(described).collect()
 }

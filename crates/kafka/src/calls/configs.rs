@@ -74,6 +74,7 @@ fn of_topic(client: &Client, name: &str, with_synonyms: bool) -> Result<Vec<Desc
         let synonyms = sources.filter(|(value, _)| with_synonyms && value.is_some());
         DescribeConfigsResourceResult {
             name: it.name.to_owned(),
+            read_only: it.is_shown_read_only,
             config_source: it.source(),
             synonyms: synonyms
                 .map(|(value, source)| DescribeConfigsSynonym { name: it.name.to_owned(), value, source })

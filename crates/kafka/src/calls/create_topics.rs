@@ -119,6 +119,7 @@ async fn create(
     }
     let config = |it: topic_configs::Described| CreatableTopicConfigs {
         name: it.name.to_owned(),
+        read_only: it.is_shown_read_only,
         config_source: it.source(),
         value: Some(it.own.unwrap_or(it.default)),
         ..Default::default()

@@ -27,6 +27,11 @@ const TOPIC_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicNameSt
 const FOR_EVER: &str = "9223372036854775807";
 /// A longer list of throttled replicas is stored as `*`. That means the same, because the limit applies to every move.
 const THROTTLED_BYTES_MAX: usize = 1024;
+const VENDOR_PREFIXES: [&str; 3] = ["liftbridge.", "confluent.", "redpanda."];
+const DOWNCONVERSION: &str = "message.downconversion.enable";
+const FORMAT_VERSION: &str = "message.format.version";
+const REMOVED_IN_KAFKA_4: [&str; 3] = [DIFFERENCE_MAX, DOWNCONVERSION, FORMAT_VERSION];
+const KAFKA_SEGMENT_BYTES_MIN: i64 = 1024 * 1024;
 
 const fn config_of(setting: StreamSetting) -> &'static str {
     setting.definition().kafka_config.expect("the table of stream settings names the config")
@@ -214,8 +219,8 @@ const KAFKA_CONFIGS: &[Config] = &[
     config("follower.replication.throttled.replicas", Values::Throttled, ""),
     config("index.interval.bytes", Values::Int(0), "4096"),
     config("leader.replication.throttled.replicas", Values::Throttled, ""),
-    config("message.downconversion.enable", Values::Flag, "true"),
-    config("message.format.version", Values::Release, "3.0-IV1"),
+    config(DOWNCONVERSION, Values::Flag, "true"),
+    config(FORMAT_VERSION, Values::Release, "3.0-IV1"),
     config("preallocate", Values::Flag, "false"),
     config("remote.copy.lag.bytes", Values::Long(-1), "-1"),
     config("remote.copy.lag.ms", Values::Long(-1), "0"),
@@ -225,6 +230,19 @@ const KAFKA_CONFIGS: &[Config] = &[
 ];
 
 impl Config {
+    /// Whether Apache Kafka 4 with its default settings creates a topic that has this value.
+    pub(super) fn is_portable(&self, value: &str) -> bool {
+        let is_known = !VENDOR_PREFIXES.iter().any(|prefix| self.name.starts_with(prefix))
+            && !REMOVED_IN_KAFKA_4.contains(&self.name);
+        let is_taken = match self.name {
+            SEGMENT_BYTES => Values::Int(KAFKA_SEGMENT_BYTES_MIN).check(value).is_ok(),
+            REMOTE_STORAGE => value != "true",
+            // Other listeners set some values that are beyond Kafka's ranges.
+            _ => self.values.check(value).is_ok(),
+        };
+        is_known && is_taken
+    }
+
     /// The value for a stream with this many replicas that does not set it.
     pub(super) fn default_value(&self, defaults: &StreamSettings, replicas: usize) -> String {
         match self.name {

@@ -160,3 +160,25 @@ fn a_new_topic_removes_its_tombstones_after_kafkas_default_or_its_own_time() {
     assert_eq!(time(&short), Some(Duration::from_millis(100)));
     assert_eq!(time(&altered(&short, |own| own.delete("delete.retention.ms"))), Some(Duration::from_hours(24)));
 }
+
+#[test]
+fn only_what_kafka_would_refuse_is_shown_as_read_only() {
+    let portable = |overrides: &SettingOverrides| {
+        let described = describe(overrides, &StreamSettings::default(), 3).into_iter();
+        Vec::from_iter(described.filter(|it| it.own.is_some() && !it.is_shown_read_only).map(|it| it.name))
+    };
+    let refused = created(&[
+        ("liftbridge.schema.check", "id"),
+        ("liftbridge.mirror", "true"),
+        ("confluent.key.schema.validation", "true"),
+        ("redpanda.value.schema.id.validation", "true"),
+        ("message.format.version", "2.8-IV1"),
+        ("remote.storage.enable", "true"),
+        ("segment.bytes", "1048575"),
+    ]);
+    assert_eq!(portable(&refused), [""; 0]);
+    let large = SettingOverrides { segment_max_bytes: Some(1 << 31), ..SettingOverrides::default() };
+    assert_eq!(portable(&large), [""; 0]);
+    let taken = created(&[("cleanup.policy", "compact"), ("segment.bytes", "1048576"), ("retention.ms", "-1")]);
+    assert_eq!(portable(&taken), ["cleanup.policy", "retention.ms", "segment.bytes"]);
+}

@@ -3,6 +3,7 @@
 mod change;
 mod checks;
 mod create;
+mod delete_key;
 mod describe;
 mod list;
 mod name;
@@ -37,6 +38,11 @@ pub(crate) enum StreamsCommand {
     Truncate(truncate::TruncateArguments),
     /// Delete a stream and everything in it.
     Delete(change::DeleteArguments),
+    /// Delete keys of a compacted stream, whichever client has written them.
+    ///
+    /// The command reads the stream to find the partitions that have a key, and publishes a tombstone to each of them.
+    /// It resumes paused partitions.
+    DeleteKey(delete_key::DeleteKeyArguments),
     /// Pause partitions until the next publish to them.
     Pause(change::PauseArguments),
     /// Make partitions refuse publishes, or take them again.
@@ -53,6 +59,7 @@ pub(crate) async fn run(command: StreamsCommand, client: &Client, output: &mut O
         StreamsCommand::Alter(arguments) => change::alter(arguments, client, output).await,
         StreamsCommand::Truncate(arguments) => truncate::run(arguments, client, output).await,
         StreamsCommand::Delete(arguments) => change::delete(arguments, client, output).await,
+        StreamsCommand::DeleteKey(arguments) => delete_key::run(arguments, client, output).await,
         StreamsCommand::Pause(arguments) => change::pause(arguments, client, output).await,
         StreamsCommand::Mount(arguments) => restore::mount(arguments, client, output).await,
         StreamsCommand::SetReadonly(arguments) => change::set_readonly(arguments, client, output).await,

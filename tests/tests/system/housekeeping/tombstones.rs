@@ -10,7 +10,7 @@ use liftbridge_tests::kafka::{Kafka, KafkaMessage};
 use liftbridge_tests::server::{Options, Server};
 use tempfile::TempDir;
 
-use super::{files_with, json, messages, options, run, witness_name};
+use super::{files_with, json, messages, options, run, try_run, witness_name};
 use crate::fixtures::directory_with;
 use crate::links::until;
 
@@ -357,4 +357,41 @@ async fn a_value_that_is_erased_under_a_maximum_lag_leaves_the_journal_within_a_
         kafka.produce("people", 0, &[KafkaMessage { key: "other", value: Some("x") }]).await;
         seconds.tick().await;
     }
+}
+
+#[tokio::test]
+async fn a_key_is_deleted_in_each_partition_that_has_it_and_in_no_other() {
+    let directory = TempDir::new().unwrap();
+    let server = Server::start_with(&directory.path().join("data"), &options()).await;
+    run(&server, "streams create profiles --partitions 4 --compact-enabled true").await;
+    for (key, partition) in [("ada", 0), ("bob", 0), ("eve", 1), ("ada", 2), ("bob", 2)] {
+        run(&server, &format!("publish profiles kept --key {key} --partition {partition}")).await;
+    }
+    run(&server, "streams pause profiles").await;
+
+    let deleted = try_run(&server, "--format json streams delete-key profiles --key ada --key eve --key typo").await;
+    assert_eq!(deleted.stderr, "warning: stream `profiles`: no message has the key `typo`\n");
+    let places = [("ada", 0), ("eve", 1), ("ada", 2)];
+    let rows = places.map(|(key, partition)| serde_json::json!({"key": key, "partition": partition}));
+    assert_eq!(serde_json::from_str::<Vec<serde_json::Value>>(&deleted.succeeded()).unwrap(), rows);
+    assert_key_is_deleted(&server, "profiles").await;
+
+    run(&server, "streams create events").await;
+    run(&server, "publish events kept --key ada").await;
+    assert!(try_run(&server, "streams delete-key events --key ada").await.stderr.contains("is not compacted"));
+    assert_eq!(records(&server, "events").await, "ada=kept");
+}
+
+#[tokio::test]
+async fn an_encoded_key_is_deleted_by_its_bytes_and_never_passes_for_absent() {
+    let directory = TempDir::new().unwrap();
+    let server = Server::start_with(&directory.path().join("data"), &options()).await;
+    run(&server, "streams create profiles --partitions 2 --compact-enabled true").await;
+    let message = liftbridge_client::Outgoing::new("value").key("\0ada");
+    super::client_of(&server).await.publish("profiles", message).await.unwrap();
+
+    let refused = try_run(&server, "streams delete-key profiles --key ada").await;
+    assert!(refused.code != 0 && refused.stderr.contains("--key-base64"), "{}", refused.stderr);
+    run(&server, "streams delete-key profiles --key-base64 AGFkYQ==").await;
+    assert_eq!(records(&server, "profiles").await, "\0ada=value \0ada=");
 }

@@ -60,6 +60,8 @@ OTHER_COMMANDS = {
     *["groups lag", "groups seek", "groups delete", "queues seek", "cursors get", "cursors set", "cursors delete"],
     *["acl add", "acl remove", "acl list", "archive verify", "import", "bridge"],
     *["log dump", "log verify", "log stats", "log export", "log repair"],
+    # It changes a stream only by the call of `publish`, which is tried above.
+    "streams delete-key",
 }
 # The value for an option of `streams alter`, by the word that stands for it in the manual.
 VALUES = {

@@ -71,6 +71,8 @@ def lose_messages(new_server, harm, settings=QUICK):
     Admin(cluster).create("pay", 2, replication_factor=3)
     commit_transactions(cluster, range(1, 3))
     cluster.c.kill()
+    # A change of leaders during a commit can write its marker twice, and the tests count on 16 offsets.
+    wait_until(lambda: "fenced" in [it["state"] for it in cluster.a.shown("cluster", "members")], "the last election")
     commit_transactions(cluster, range(3, 9))
     wait_for_notes(cluster.a)
     cluster.b.kill()

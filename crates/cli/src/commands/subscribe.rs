@@ -107,6 +107,15 @@ pub(crate) async fn run(
     writer.finish()
 }
 
+/// The offset of the newest message that a subscription would get. `None` for an empty partition.
+pub(crate) async fn newest_offset(client: &Client, partition: Subscribe) -> Result<Option<Offset>, SubscribeError> {
+    let newest = async { client.subscribe(partition.start(Start::Latest).reverse()).await?.next().await.transpose() };
+    match newest.await {
+        Err(SubscribeError::NothingToRead { .. }) => Ok(None),
+        newest => Ok(newest?.map(|message| message.offset)),
+    }
+}
+
 /// Writes messages as they arrive, and reports damaged ones.
 struct Writer<'a> {
     arguments: &'a SubscribeArguments,
@@ -313,14 +322,9 @@ impl SubscribeArguments {
 
     /// The offset after the newest message of any transaction. The metadata names only what committed readers get.
     async fn uncommitted_end(&self, client: &Client, partition: PartitionId) -> Result<Offset, Failure> {
-        let back = Subscribe::new(&self.stream).partition(partition).start(Start::Latest).reverse().read_uncommitted();
-        let newest =
-            async { client.subscribe(if self.resume { back.resume() } else { back }).await?.next().await.transpose() };
-        match newest.await {
-            Ok(newest) => Ok(newest.map_or(Offset::ZERO, |message| message.offset.next())),
-            Err(SubscribeError::NothingToRead { .. }) => Ok(Offset::ZERO),
-            Err(error) => Err(error.into()),
-        }
+        let all = Subscribe::new(&self.stream).partition(partition).read_uncommitted();
+        let newest = newest_offset(client, if self.resume { all.resume() } else { all }).await?;
+        Ok(newest.map_or(Offset::ZERO, Offset::next))
     }
 
     /// The offset after the newest committed message.

@@ -11,12 +11,13 @@ use base64::engine::general_purpose::STANDARD;
 use clap::ArgGroup;
 use futures_util::TryStreamExt;
 use liftbridge_client::{
-    AckPolicy, Client, Offset, Outgoing, PartitionId, Start, Stop, StreamSetting, Subscribe, SubscribeError,
+    AckPolicy, Client, Outgoing, PartitionId, Start, Stop, StreamSetting, Subscribe, SubscribeError,
 };
 use serde::Serialize;
 
 use super::name::StreamNameArguments;
 use crate::commands::partitions::of_stream;
+use crate::commands::subscribe::newest_offset;
 use crate::failure::{self, Failure};
 use crate::message_view::KeyView;
 use crate::output::{Output, note, table};
@@ -112,7 +113,7 @@ impl<'a> Findings<'a> {
         let mut messages = client.subscribe(all.start(Start::Earliest).stop(Stop::Offset(newest))).await?;
         while let Some(message) = messages.try_next().await? {
             let Some(key) = message.key else { continue };
-            self.has_binary_keys |= key.contains(&0) || str::from_utf8(&key).is_err();
+            self.has_binary_keys |= is_binary(&key);
             self.places.extend(wanted.get(&key[..]).map(|&key| Place { partition, key }));
         }
         Ok(())
@@ -123,7 +124,7 @@ impl<'a> Findings<'a> {
         let found = BTreeSet::from_iter(self.places.iter().map(|place| place.key));
         for key in wanted.difference(&found) {
             let missing = format!("no message has the key `{}`", KeyView::new(Some(key)).text());
-            if self.has_binary_keys && !key.contains(&0) && str::from_utf8(key).is_ok() {
+            if self.has_binary_keys && !is_binary(key) {
                 let reason = format!(
                     "{missing}, but some keys are encoded. Nothing was deleted: name their bytes with --key-base64"
                 );
@@ -135,11 +136,6 @@ impl<'a> Findings<'a> {
     }
 }
 
-/// `None` for an empty partition.
-async fn newest_offset(client: &Client, partition: Subscribe) -> Result<Option<Offset>, SubscribeError> {
-    let newest = async { client.subscribe(partition.start(Start::Latest).reverse()).await?.try_next().await };
-    match newest.await {
-        Err(SubscribeError::NothingToRead { .. }) => Ok(None),
-        newest => Ok(newest?.map(|message| message.offset)),
-    }
+fn is_binary(key: &[u8]) -> bool {
+    key.contains(&0) || str::from_utf8(key).is_err()
 }

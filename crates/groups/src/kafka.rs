@@ -7,10 +7,12 @@
 //! | the type `consumer`, where the coordinator assigns | `consumer`, `consumers`, `heartbeats`, `reconciling` |
 //! | a change from one to the other | `converting`, `mixed` |
 //! | the offsets of both | `offsets`, `pending_offsets`, `fencing` |
+//! | the stored records, and their form for monitors | `record`, `consumer_offsets` |
 
 #![allow(missing_docs, reason = "fields and requests have the names that Kafka's protocol gives them")]
 
 mod consumer;
+mod consumer_offsets;
 mod consumers;
 mod converting;
 mod fencing;
@@ -31,6 +33,7 @@ mod syncing;
 mod tests;
 
 pub use consumer::{Catalog, Consumer, Partition};
+pub use consumer_offsets::{OffsetsReader, OffsetsRecord};
 pub use consumers::Consumers;
 pub use fencing::Committer;
 pub use group::{Deferred, Group, Joiner, Member, Phase};

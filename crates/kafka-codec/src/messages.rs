@@ -64,10 +64,11 @@ pub mod update_features;
 use crate::api::apis;
 
 // Key, name, versions, and the first flexible version. The ranges are Kafka's, because clients choose features by them.
+// Only version 0 of `ListOffsets` is older than Kafka 4 allows: the Burrow that Debian and Ubuntu ship sends no other.
 apis! {
     produce: 0 "Produce", 3..=13, Some(9);
     fetch: 1 "Fetch", 4..=18, Some(12);
-    list_offsets: 2 "ListOffsets", 1..=11, Some(6);
+    list_offsets: 2 "ListOffsets", 0..=11, Some(6);
     metadata: 3 "Metadata", 0..=13, Some(9);
     offset_commit: 8 "OffsetCommit", 2..=10, Some(8);
     offset_fetch: 9 "OffsetFetch", 1..=10, Some(6);

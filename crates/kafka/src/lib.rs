@@ -7,6 +7,7 @@
 //! | `supported_apis` | the requests and versions of each feature level |
 //! | `calls` | one file for each family of requests |
 //! | `coordinator` | the way to the groups, which the broker keeps |
+//! | `offsets_view` | the topic `__consumer_offsets` |
 //! | `share_groups` | the members and the sessions of share groups, which are only in memory |
 //! | `topic_configs`, `group_configs` | between Kafka's configs and the settings of streams and queues |
 //! | `topic_ids`, `epochs`, `gaps`, `ahead` | what makes a mirror and its source one topic for a client that moves |
@@ -42,6 +43,7 @@ mod group_configs;
 mod listener;
 mod metrics;
 mod name_pattern;
+mod offsets_view;
 mod requests;
 mod session;
 mod share_groups;

@@ -24,6 +24,7 @@ use crate::context::Context;
 use crate::epochs::{HIGHEST_EPOCH, fixed_epoch_for};
 use crate::failure::Failure;
 use crate::name_pattern::NamePattern;
+use crate::offsets_view::{OFFSETS_TOPIC, is_view_id};
 use crate::supported_apis::SupportedApis;
 use crate::topics::{Nodes, topic_name};
 use sasl::Sasl;
@@ -271,7 +272,7 @@ impl Client {
     }
 
     pub(crate) fn sees(&self, topic: &str) -> bool {
-        self.caller.sees(Resource::stream(topic))
+        self.caller.sees(Resource::stream(topic)) || self.is_offsets_view(topic)
     }
 
     /// A topic that the client may know of. A client without rights does not learn whether it exists.
@@ -279,13 +280,20 @@ impl Client {
         if !self.sees(name) {
             return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED.into());
         }
-        let stream = self.broker().kafka().stream(topic_name(name)?.as_str());
+        let stream = self.stream_or_view(topic_name(name)?.as_str());
         stream.ok_or_else(|| Failure::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, format!("there is no topic `{name}`")))
+    }
+
+    pub(crate) fn is_internal(&self, topic: &AgreedStream) -> bool {
+        is_view_id(topic.id) || self.broker().is_servers_stream(topic.name.as_str())
     }
 
     /// Like [`Self::topic`], for a request that names the topic by its id.
     pub(crate) fn topic_by_id(&self, id: Uuid) -> Result<Arc<AgreedStream>, ErrorCode> {
-        let stream = self.context.topic_ids.stream(id).and_then(|id| self.broker().kafka().stream_by_id(id));
+        let stream = self.context.topic_ids.stream(id).and_then(|id| match is_view_id(id) {
+            true => self.stream_or_view(OFFSETS_TOPIC).filter(|view| view.id == id),
+            false => self.broker().kafka().stream_by_id(id),
+        });
         match stream.ok_or(ErrorCode::UNKNOWN_TOPIC_ID)? {
             stream if self.sees(stream.name.as_str()) => Ok(stream),
             _ => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),

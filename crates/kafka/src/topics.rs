@@ -5,6 +5,7 @@ use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_types::{BrokerId, HostPort, NAME_BYTES_MAX, StreamName};
 
 use crate::failure::Failure;
+use crate::offsets_view::OFFSETS_TOPIC;
 
 /// The stream name of a topic. Streams may have other characters, and Kafka's clients do not see those streams.
 pub(crate) fn topic_name(name: &str) -> Result<StreamName, Failure> {
@@ -15,13 +16,15 @@ pub(crate) fn topic_name(name: &str) -> Result<StreamName, Failure> {
     })
 }
 
-/// Refuses the names of Kafka's own topics. A monitor would read such a topic, and find no groups and no error.
+/// Refuses to create or write one of Kafka's own topics. A monitor would read it, and find no groups and no error.
 pub(crate) fn check_not_reserved(name: &str) -> Result<(), Failure> {
-    if !["__consumer_offsets", "__share_group_state", "__transaction_state"].contains(&name) {
-        return Ok(());
-    }
-    let text =
-        format!("`{name}` is a topic of Kafka's brokers, and does not exist here: ask for the offsets of groups");
+    let text = match name {
+        OFFSETS_TOPIC => format!("`{name}` is a view of the groups, and can only be read"),
+        "__share_group_state" | "__transaction_state" => {
+            format!("`{name}` is a topic of Kafka's brokers, and does not exist here: ask for the offsets of groups")
+        }
+        _ => return Ok(()),
+    };
     Err(Failure::new(ErrorCode::INVALID_TOPIC_EXCEPTION, text))
 }
 

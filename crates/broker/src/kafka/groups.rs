@@ -28,7 +28,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 impl KafkaCalls<'_> {
     /// The stream, if it exists.
-    fn groups_stream(self) -> Option<Arc<Stream>> {
+    pub fn groups_stream(self) -> Option<Arc<Stream>> {
         self.stream(KAFKA_GROUPS).filter(|_| self.broker.is_servers_stream(KAFKA_GROUPS))
     }
 

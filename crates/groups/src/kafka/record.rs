@@ -23,7 +23,7 @@ const DELETION_TIME_TO_LIVE: &str = "24h";
 /// The header with the owners of a record's entries. Earlier releases pass over it.
 const OWNERS_HEADER: &str = "owners";
 /// The header with the pending offsets of a partition, the oldest first. Restores and earlier releases pass over it.
-const PENDING_HEADER: &str = "pending";
+pub(super) const PENDING_HEADER: &str = "pending";
 
 messages! {
     /// An empty text stands for an entry without an owner.

@@ -19,6 +19,7 @@ messages! {
         partition_index: i32,
         current_leader_epoch: i32 [4..] = -1,
         timestamp: i64,
+        max_num_offsets: i32 [0..=0] = 1,
     }
 
     pub struct Response {
@@ -34,8 +35,9 @@ messages! {
     pub struct ListOffsetsPartitionResponse {
         partition_index: i32,
         error_code: ErrorCode,
-        timestamp: i64 = -1,
-        offset: i64 = -1,
+        old_style_offsets: Vec<i64> [0..=0],
+        timestamp: i64 [1..] = -1,
+        offset: i64 [1..] = -1,
         leader_epoch: i32 [4..] = -1,
     }
 }

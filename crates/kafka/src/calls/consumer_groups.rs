@@ -26,7 +26,7 @@ const REMATCH_TIME_MAX: Duration = Duration::from_secs(6);
 
 impl Catalog for Client {
     fn find(&self, name: &str) -> Option<Topic> {
-        let stream = self.broker().kafka().stream(topic_name(name).ok()?.as_str())?;
+        let stream = self.stream_or_view(topic_name(name).ok()?.as_str())?;
         let partition_count = stream.partitions.len().try_into().ok()?;
         Some(Topic { name: name.to_owned(), stream_id: stream.id.get().cast_signed(), partition_count })
     }

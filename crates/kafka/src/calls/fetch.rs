@@ -23,6 +23,7 @@ use super::list_offsets::{isolated, under_epoch};
 use crate::epochs::NO_EPOCH;
 use crate::failure::Failure;
 use crate::gaps::{past_gaps, shown_end};
+use crate::offsets_view::Source;
 use crate::session::Client;
 use crate::topic_ids::TopicRole;
 
@@ -66,6 +67,8 @@ struct Reading {
     waits_for_archive: bool,
     /// The server to which the consumer is sent, in place of batches.
     sent_to: Option<i32>,
+    /// Whether it is a partition of `__consumer_offsets`. The rights are then checked for each record.
+    is_view: bool,
 }
 
 /// What the whole response has so far.
@@ -89,10 +92,9 @@ pub(super) async fn fetch(client: &mut Client, mut request: Request, version: i1
     let rack = Rack::of(client, &request.rack_id);
     for (position, topic) in request.topics.iter().enumerate() {
         consume_budget().await;
-        let admitted =
-            name_of(client, topic, version).and_then(|name| Ok((client.ask(Action::Subscribe, &name)?, name)));
+        let source = name_of(client, topic, version).and_then(|name| Ok(client.source_of(Action::Subscribe, &name)?));
         for partition in &topic.partitions {
-            let led = admitted.as_ref().map_err(|code| *code).and_then(|(admitted, name)| {
+            let led = source.as_ref().map_err(|code| *code).and_then(|Source { admitted, stream: name, .. }| {
                 let (reading, number) = (client.broker().reading(), partition.partition);
                 let found = match rack.is_here {
                     true => reading.led_or_followed(admitted, name, number),
@@ -102,10 +104,10 @@ pub(super) async fn fetch(client: &mut Client, mut request: Request, version: i1
             });
             let reading = Reading::new(position, partition, &led);
             let sent_to = led.as_ref().ok().and_then(|led| rack.follower(client, led, reading.next));
-            readings.push(Reading { sent_to, ..reading });
+            readings.push(Reading { sent_to, is_view: source.as_ref().is_ok_and(|it| it.is_view), ..reading });
             leaders.push(led.ok().map(|led| isolated(led, request.isolation_level)));
         }
-        names.push(admitted.map(|(_, name)| name).unwrap_or_default());
+        names.push(source.map(|source| source.stream).unwrap_or_default());
     }
     let gathered = gather_within_quota(client, &request, &names, (&mut readings, &leaders)).await;
     let topic = |topic: FetchTopic| FetchableTopicResponse {
@@ -222,7 +224,7 @@ async fn gather(
             let may_read =
                 || names.get(reading.topic).is_some_and(|name| client.caller.may(Need::on(Action::Subscribe, name)));
             if let (Some(led), ErrorCode::NONE, None) = (led, reading.error, reading.sent_to) {
-                let is_allowed = led.readable_end() <= reading.next || may_read();
+                let is_allowed = led.readable_end() <= reading.next || reading.is_view || may_read();
                 let before = reading.next;
                 let read = if is_allowed {
                     reading.read(client, led, &mut gathered).await
@@ -304,6 +306,7 @@ impl Reading {
             gap: None,
             waits_for_archive: false,
             sent_to: None,
+            is_view: false,
         }
     }
 
@@ -357,6 +360,10 @@ impl Reading {
                 break;
             }
             for batch in batch.to_kafka().map_err(|_| ErrorCode::CORRUPT_MESSAGE)? {
+                let batch = match self.is_view {
+                    true => client.translated_offsets(&batch).map_err(|_| ErrorCode::CORRUPT_MESSAGE)?,
+                    false => batch,
+                };
                 if batch.end_offset() <= kafka_offset(end) {
                     self.add(batch, gathered);
                 } else if self.room > 0 {

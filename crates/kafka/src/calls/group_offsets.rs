@@ -52,8 +52,8 @@ type Codes = Result<Vec<ErrorCode>, ErrorCode>;
 /// A topic of which the client may change offsets.
 fn readable_topic(client: &Client, name: &str, id: Option<Uuid>) -> Result<Arc<AgreedStream>, ErrorCode> {
     let stream = id.map_or_else(|| Ok(client.topic(name)?), |id| client.topic_by_id(id))?;
-    client.ask(Action::Subscribe, stream.name.as_str())?;
-    Ok(stream)
+    client.source_of(Action::Subscribe, stream.name.as_str())?;
+    Ok(client.stream_behind(stream))
 }
 
 fn place_in(
@@ -294,8 +294,8 @@ async fn offsets_of(
 ) -> Result<Vec<OffsetFetchResponseTopics>, ErrorCode> {
     admit_question(client, &group_id)?;
     let stream_of = |topic: &OffsetFetchRequestTopics| match version >= IDS_VERSION && topic.name.is_empty() {
-        true => client.topic_by_id(topic.topic_id).map(Some),
-        false if client.sees(&topic.name) => Ok(client.broker().kafka().stream(&topic.name)),
+        true => client.topic_by_id(topic.topic_id).map(|it| Some(client.stream_behind(it))),
+        false if client.sees(&topic.name) => Ok(client.stream_or_view(&topic.name).map(|it| client.stream_behind(it))),
         false => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
     };
     let reading = client.context.with_groups(&group_id, |groups| {

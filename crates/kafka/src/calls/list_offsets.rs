@@ -53,8 +53,8 @@ pub(super) fn under_epoch(
 }
 
 fn led(client: &Client, place: (&str, i32), known_epoch: i32) -> Result<LedPartition, ErrorCode> {
-    let admitted = client.ask(Action::FetchPartitionMetadata, place.0)?;
-    under_epoch(client, client.broker().reading().led(&admitted, place.0, place.1), known_epoch)
+    let source = client.source_of(Action::FetchPartitionMetadata, place.0)?;
+    under_epoch(client, client.broker().reading().led(&source.admitted, &source.stream, place.1), known_epoch)
 }
 
 pub(super) async fn list_offsets(client: &Client, request: Request, version: i16) -> Response {
@@ -72,7 +72,11 @@ pub(super) async fn list_offsets(client: &Client, request: Request, version: i16
                 code => code,
             });
             let (partition_index, error_code) = (partition.partition_index, ErrorCode::of(&found));
-            partitions.push(ListOffsetsPartitionResponse { partition_index, error_code, ..found.unwrap_or_default() });
+            let mut answer = ListOffsetsPartitionResponse { partition_index, error_code, ..found.unwrap_or_default() };
+            if version == 0 && answer.offset >= 0 && partition.max_num_offsets > 0 {
+                answer.old_style_offsets.push(answer.offset);
+            }
+            partitions.push(answer);
         }
         topics.push(ListOffsetsTopicResponse { name: topic.name, partitions });
     }

@@ -39,7 +39,7 @@ pub(super) async fn metadata(client: &Client, request: Request, version: i16) ->
         error_code: ErrorCode::NONE,
         name: Some(stream.name.as_str().to_owned()),
         topic_id: client.context.topic_ids.of(stream.id),
-        is_internal: client.broker().is_servers_stream(stream.name.as_str()),
+        is_internal: client.is_internal(&stream),
         partitions: stream
             .numbered_partitions()
             .map(|it| describe_partition(client, it, &nodes, client.fixed_epoch_of(stream.id)))
@@ -87,6 +87,13 @@ async fn find_all(
             Some(name) => client.topic(name).map_err(ErrorCode::from),
             None => client.topic_by_id(topic_id),
         };
+        if let (Err(_), Some(name)) = (&found, &name)
+            && client.is_offsets_view(name)
+        {
+            // A monitor may start before the first group, and gives up if the topic is missing.
+            let _ = client.broker().kafka().make_groups_stream().await;
+            found = client.topic(name).map_err(|_| ErrorCode::LEADER_NOT_AVAILABLE);
+        }
         if let (Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION), Some(name), 1..) = (&found, &name, creations_left)
             && client.caller.may(Need::on(Action::CreateStream, name))
         {

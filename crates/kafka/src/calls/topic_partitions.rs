@@ -42,7 +42,7 @@ pub(super) async fn describe(client: &Client, request: Request, _version: i16) -
                     left.by_ref().take(room).map(|it| described(client, it, &nodes, fixed_epoch)).collect();
                 room -= topic.partitions.len();
                 topic.topic_id = client.context.topic_ids.of(stream.id);
-                topic.is_internal = client.broker().is_servers_stream(&name);
+                topic.is_internal = client.is_internal(&stream);
                 topic.topic_authorized_operations = authorized_operations(client, Resource::stream(&name), true);
                 response.next_cursor =
                     left.next().map(|(id, _)| Cursor { topic_name: name.clone(), partition_index: id.to_wire() });

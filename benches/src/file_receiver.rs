@@ -116,6 +116,7 @@ service! {
     tell_unread(UnreadPartitions) -> UnreadAnswer;
     fetch_access_standing(AccessStandingRequest) -> AccessStanding;
     report(ReportRequest) -> ServerReport;
+    close_client(CloseClientRequest) -> CloseClientAnswer;
     fetch_committed(CommittedRequest) -> CommittedAnswer;
     fetch_group_streams(GroupStreamsRequest) -> GroupStreamsAnswer;
     change_kafka_offsets(KafkaOffsetChanges) -> KafkaOffsetChangesAnswer;

@@ -58,7 +58,7 @@ def test_a_client_at_the_end_of_its_share_shows_at_every_server_and_others_go_on
     else:
         health = others[0].shown("cluster", "health")
         assert health["health"] == "healthy" and WARNING in " ".join(health["warnings"])
-        assert WARNING in " ".join(httpx.get(f"{others[1].url}/console/api/overview").json()["warnings"])
+        assert any(WARNING in it["text"] for it in httpx.get(f"{others[1].url}/v1/attention").json()["items"])
     assert join(server, next(groups), 1_000_000, source="127.0.0.2") == 0
     metrics = httpx.get(f"{server.url}/metrics").text
     assert 'liftbridge_table_full{table="kafka_groups",owner="address:127.0.0.1"} 1' in metrics

@@ -40,6 +40,7 @@ VALUES = {
     "schema-key-subject": ["keys"],
     "schema-failures": ["count", "refuse", "drop"],
     "delete-retention": TIMES,
+    "key-hash": ["murmur2", "crc32", "md5"],
 }
 
 

@@ -1,7 +1,9 @@
 //! What the operators of a cluster ask for: descriptions, troubles, metrics, moves of replicas and leaders.
 
 mod administration;
+mod attention;
 mod awaited_records;
+mod clients;
 mod control_moves;
 mod describe;
 mod describe_cluster;
@@ -10,6 +12,8 @@ mod elect_leader;
 mod explain_partition;
 mod group_lag;
 mod group_positions;
+mod health;
+mod history;
 mod kept_group;
 mod link_metrics;
 mod master_keys;
@@ -41,8 +45,10 @@ pub use administration::{
     StorageTroubles, TroubledPage, TroubledPartition, TroubledReplica,
 };
 pub use awaited_records::AwaitedRecords;
+pub use clients::CloseClientError;
 pub use control_moves::{BalancingStatus, CancelMoves, SetBalancing};
 pub use group_positions::{PartitionLag, SeekGroup};
+pub use health::ClusterHealth;
 pub use master_keys::{ChangeKeysError, KeysReport};
 pub use move_progress::{MoveProgress, MovesReport};
 pub use move_replicas::ReplicaMove;

@@ -96,6 +96,10 @@ pub struct BrokerConfig {
     pub kafka_groups: liftbridge_groups::kafka::GroupRules,
     /// The memory for all states of queues.
     pub queues_bytes_max: u64,
+    /// The most memory for the history of rates and lags. With 0 there is none.
+    pub history_bytes_max: usize,
+    /// The key hash of a new stream whose creator names none.
+    pub key_hash: liftbridge_types::KeyHash,
     /// The registry of schemas.
     pub schemas: crate::SchemasConfig,
     /// The limits of transactions.
@@ -147,6 +151,8 @@ impl BrokerConfig {
             mqtt_session_expiry_max: None,
             kafka_groups: liftbridge_groups::kafka::GroupRules::without_listener(),
             queues_bytes_max: 64 * 1024 * 1024,
+            history_bytes_max: 32 * 1024 * 1024,
+            key_hash: liftbridge_types::KeyHash::default(),
             schemas: crate::SchemasConfig::default(),
             transactions: liftbridge_transactions::Rules::default(),
             activity: None,

@@ -1,20 +1,33 @@
 //! What a server remembers from one measurement to the next. The caller passes in the time.
 
+mod charts;
+mod disk_trend;
+mod key_checks;
 mod oldest_messages;
 mod oldest_search;
+mod progress;
+mod series;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use liftbridge_partition::{TrafficCounts, as_gauge};
 use liftbridge_types::{Offset, PartitionId, StreamId};
 use parking_lot::Mutex;
 
+use self::charts::Charts;
+use self::disk_trend::DiskTrend;
+pub(crate) use self::key_checks::KeyCheck;
+use self::key_checks::KeyChecks;
 use self::oldest_messages::OldestMessages;
+pub(crate) use self::progress::ReaderCounts;
+use self::progress::ReaderProgress;
+use crate::attention::Attention;
 use crate::reports::{GroupLag, KafkaGroupSize, TrafficRates};
+use crate::samples::StreamRates;
 
 /// Rates of 15 minutes.
 const RATES_MAX: usize = 90;
@@ -22,9 +35,18 @@ const RATES_MAX: usize = 90;
 const ENDS_MAX: usize = 64;
 
 /// The measurements of one server.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Histories {
     pub(crate) traffic: Mutex<TrafficHistory>,
+    pub(crate) charts: Mutex<Charts>,
+    /// The uptime at which the sample with the number 0 would have been taken.
+    pub(crate) charts_start: OnceLock<Duration>,
+    /// Locked while it is measured, so that the servers which ask at the same time share one measurement.
+    pub(crate) progress: tokio::sync::Mutex<ReaderProgress>,
+    /// The same for what needs attention in the queues that are kept here.
+    pub(crate) queue_attention: tokio::sync::Mutex<QueueAttention>,
+    pub(crate) disk: Mutex<DiskTrend>,
+    pub(crate) key_checks: Mutex<KeyChecks>,
     /// Locked while the lag is measured, so that requests at the same time share one measurement.
     pub(crate) ends: tokio::sync::Mutex<EndHistories>,
     /// How many measurements have begun.
@@ -33,6 +55,44 @@ pub(crate) struct Histories {
     pub(crate) lags: Mutex<Arc<MeasuredLags>>,
     /// The times of the messages that wait for groups and queues in the partitions led here.
     pub(crate) oldest: Arc<OldestMessages>,
+}
+
+impl Histories {
+    /// `chart_bytes_max` limits the history of rates and lags.
+    pub(crate) fn new(chart_bytes_max: usize) -> Self {
+        Self {
+            traffic: Mutex::default(),
+            charts: Mutex::new(Charts::new(chart_bytes_max)),
+            charts_start: OnceLock::new(),
+            progress: tokio::sync::Mutex::default(),
+            queue_attention: tokio::sync::Mutex::default(),
+            disk: Mutex::default(),
+            key_checks: Mutex::default(),
+            ends: tokio::sync::Mutex::default(),
+            measurement_count: AtomicU64::new(0),
+            lags: Mutex::default(),
+            oldest: Arc::default(),
+        }
+    }
+}
+
+/// What the last look at the queues that this server keeps has found.
+#[derive(Debug, Default)]
+pub(crate) struct QueueAttention {
+    pub(crate) measured_at: Option<Duration>,
+    pub(crate) found: Attention,
+    /// By the ids of the queues.
+    pub(crate) letters: BTreeMap<u64, CountedLetters>,
+}
+
+/// The dead letters that wait in one queue. Counting reads them, so a count is kept until they may have changed.
+#[derive(Debug)]
+pub(crate) struct CountedLetters {
+    pub(crate) counted_at: Duration,
+    /// How many letters the queue had ever made, and which of them were replayed or discarded.
+    pub(crate) made_count: u64,
+    pub(crate) replays: Vec<liftbridge_queues::State>,
+    pub(crate) waiting: crate::attention::LetterCount,
 }
 
 /// The lag at each position that this server keeps.
@@ -58,21 +118,22 @@ impl MeasuredLags {
 pub(crate) struct TrafficHistory {
     at: Duration,
     total: TrafficCounts,
-    /// Each stream that has ever got a message.
+    /// Each stream that has ever had traffic.
     streams: HashMap<StreamId, StreamTraffic>,
     pub(crate) rates: VecDeque<TrafficRates>,
 }
 
 #[derive(Debug, Default)]
 struct StreamTraffic {
-    count: u64,
-    /// Oldest first. Empty if all are zero, so that an idle stream takes no memory.
+    counts: TrafficCounts,
+    /// Of appended messages, oldest first. Empty if all are zero, so that an idle stream takes no memory.
     rates: VecDeque<f64>,
+    latest_rate_out: f64,
 }
 
 impl TrafficHistory {
     /// Takes the counts since the start of the server.
-    pub(crate) fn note(&mut self, now: Duration, total: TrafficCounts, streams: Vec<(StreamId, u64)>) {
+    pub(crate) fn note(&mut self, now: Duration, total: TrafficCounts, streams: Vec<(StreamId, TrafficCounts)>) {
         let seconds = now.saturating_sub(std::mem::replace(&mut self.at, now)).as_secs_f64().max(0.001);
         let rate = |count: u64, before: u64| as_gauge(count.saturating_sub(before)) / seconds;
         let before = std::mem::replace(&mut self.total, total);
@@ -86,17 +147,26 @@ impl TrafficHistory {
             bytes_out: rate(total.bytes_out, before.bytes_out),
         });
         let mut known = std::mem::take(&mut self.streams);
-        for (id, count) in streams.into_iter().filter(|(_, count)| *count > 0) {
-            let StreamTraffic { count: before, mut rates } = known.remove(&id).unwrap_or_default();
+        for (id, counts) in streams.into_iter().filter(|(_, counts)| counts.messages_in + counts.messages_out > 0) {
+            let StreamTraffic { counts: before, mut rates, .. } = known.remove(&id).unwrap_or_default();
             if rates.len() == RATES_MAX {
                 rates.pop_front();
             }
-            rates.push_back(rate(count, before));
+            rates.push_back(rate(counts.messages_in, before.messages_in));
             if rates.iter().all(|rate| *rate == 0.0) {
                 rates = VecDeque::new();
             }
-            self.streams.insert(id, StreamTraffic { count, rates });
+            let latest_rate_out = rate(counts.messages_out, before.messages_out);
+            self.streams.insert(id, StreamTraffic { counts, rates, latest_rate_out });
         }
+    }
+
+    /// The rates of the streams that had traffic in the last interval.
+    pub(crate) fn latest_rates(&self) -> BTreeMap<StreamId, StreamRates> {
+        let rates = |(id, it): (&StreamId, &StreamTraffic)| {
+            (*id, StreamRates { messages_in: self.rate_of(*id), messages_out: it.latest_rate_out })
+        };
+        self.streams.iter().map(rates).filter(|(_, rates)| *rates != StreamRates::default()).collect()
     }
 
     pub(crate) fn rate_of(&self, stream: StreamId) -> f64 {
@@ -197,17 +267,15 @@ mod tests {
     #[test]
     fn rates_are_differences_per_second() {
         let (mut history, stream) = (TrafficHistory::default(), StreamId::new(7));
+        let counts = |messages_in| TrafficCounts { messages_in, messages_out: 2 * messages_in, ..Default::default() };
         for (second, messages_in) in [(10, 50), (20, 350)] {
-            history.note(
-                at(second),
-                TrafficCounts { messages_in, ..TrafficCounts::default() },
-                vec![(stream, messages_in)],
-            );
+            history.note(at(second), counts(messages_in), vec![(stream, counts(messages_in))]);
         }
+        assert_eq!(history.latest_rates()[&stream], StreamRates { messages_in: 30.0, messages_out: 60.0 });
         assert_eq!(Vec::from_iter(history.rates.iter().map(|rates| rates.messages_in)), [5.0, 30.0]);
         assert_eq!(history.rate_of(stream), 30.0);
         assert_eq!([stream, StreamId::new(8)].map(|it| history.rates_of(it)), [[5.0, 30.0], [0.0, 0.0]]);
-        (3..=92).for_each(|step| history.note(at(10 * step), TrafficCounts::default(), vec![(stream, 350)]));
+        (3..=92).for_each(|step| history.note(at(10 * step), TrafficCounts::default(), vec![(stream, counts(350))]));
         assert!(history.streams[&stream].rates.is_empty());
     }
 }

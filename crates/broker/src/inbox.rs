@@ -104,6 +104,7 @@ impl PeerInbox for Inbox {
                 }
                 Call::AccessStatus(it) => Answer::AccessStatus(node.access_status(it.version_min).await),
                 Call::Report(it) => Answer::Report(Some(Box::new(broker.admin().report(it).await))),
+                Call::CloseClient(it) => Answer::CloseClient(broker.admin().close_client_here(&it)),
                 Call::Committed(it) => Answer::Committed(node.led_committed(it).await),
                 Call::GroupStreams(_) => Answer::GroupStreams(broker.admin().kept_group_streams().await),
                 Call::KafkaOffsets(it) => Answer::KafkaOffsets(broker.kafka().change_offsets_here(it).await),

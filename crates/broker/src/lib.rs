@@ -54,10 +54,12 @@ mod access_follower;
 mod admin;
 mod archive;
 mod archive_access;
+mod attention;
 mod balancing;
 mod balancing_state;
 mod broker;
 mod changes;
+mod clients;
 mod cluster;
 mod cluster_clock;
 mod cluster_config;
@@ -92,6 +94,7 @@ mod read;
 mod reports;
 mod requests;
 mod rules;
+mod samples;
 mod schema_state;
 mod schemas;
 mod simulation;
@@ -100,16 +103,17 @@ mod streams;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod transactions;
+mod viewer;
 
 pub use access::ChangeAccessError;
 pub use access_follower::{AccessFollower, AccessStatus, Decision, Principal};
 pub use admin::{
-    AwaitedRecords, ChangeKeysError, ClusterDescription, DescribedServer, DescribedServers, DrainProgress,
-    ExplainedFollower, ExplainedLog, ExplainedReplica, FinalizeUpgrade, HoldingTransaction, KeysReport,
-    MemberDescription, MemberRegistration, MemberState, MoveProgress, MovesReport, Obstacle, OperationError,
-    PartitionCounts, PartitionExplanation, PartitionLag, PartitionTrouble, ReleaseNames, RemoveMember, ReplicaMove,
-    ReplicaStorage, Reported, SeekGroup, SetMaintenance, StorageTroubles, StreamSize, TroubledPage, TroubledPartition,
-    TroubledReplica, UpgradeState,
+    AwaitedRecords, ChangeKeysError, CloseClientError, ClusterDescription, ClusterHealth, DescribedServer,
+    DescribedServers, DrainProgress, ExplainedFollower, ExplainedLog, ExplainedReplica, FinalizeUpgrade,
+    HoldingTransaction, KeysReport, MemberDescription, MemberRegistration, MemberState, MoveProgress, MovesReport,
+    Obstacle, OperationError, PartitionCounts, PartitionExplanation, PartitionLag, PartitionTrouble, ReleaseNames,
+    RemoveMember, ReplicaMove, ReplicaStorage, Reported, SeekGroup, SetMaintenance, StorageTroubles, StreamSize,
+    TroubledPage, TroubledPartition, TroubledReplica, UpgradeState,
 };
 pub use admin::{BalancingStatus, CancelMoves, PlacementTrouble, PlacementTroubleKind, SetBalancing};
 pub use archive::{
@@ -117,11 +121,13 @@ pub use archive::{
     RestoredStream,
 };
 pub use archive_access::ArchiveConfig;
+pub use attention::{Attention, AttentionItem, AttentionKind};
 pub use broker::{
     AccessCalls, AdminCalls, Broker, CursorCalls, GroupCalls, KafkaCalls, LeadershipCalls, LinkCalls, MqttCalls,
     OwnStreamCalls, PublishCalls, QueueCalls, ReadCalls, SchemaCalls, StreamCalls, TransactionCalls,
 };
 pub use changes::REPLICAS_DEFAULT;
+pub use clients::{ClientConnections, ClientQuery, ClientRefusal, CloseClient, ConnectedClient, FoundClients};
 pub use cluster::{FrameInbox, PeerFrames};
 pub use cluster_config::{ClusterConfig, Discovery, Found};
 pub use config::{ActivityConfig, BrokerConfig, CursorsConfig, GroupTimeouts, KeySource, ScrubConfig};
@@ -205,10 +211,12 @@ pub use requests::{
     TrimPartition, TrimPoint, TrimStream,
 };
 pub use requests::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};
+pub use samples::{Chart, ChartPeriod, ChartPoints, ChartSubject, Reader, ReaderFigures, Reading, Sample, StreamRates};
 pub use schema_state::{OutsideRegistry, RegistrySource, SchemasConfig};
 pub use schemas::{ChangeSchemas, Checked, ChosenSubject, Decoding, SchemaChecker, SubjectVersions};
 pub use simulation::{Probe, ReplicaProbe, is_removal, partition_directory};
 pub use start::{Start, check_data_directory};
+pub use viewer::Viewer;
 // The parts of a `Delivery`, for crates that do not depend on the commit log.
 pub use liftbridge_commitlog::{
     Batch, EncodedBatch, EncodedBatchError, Record, buffers, empty_means_null, kafka_producer_time,

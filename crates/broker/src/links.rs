@@ -44,6 +44,9 @@ use crate::requests::{Fetch, FetchError, Fetched};
 use crate::schemas::{ChangeSchemas, SchemaChecker};
 use crate::streams::Inflow;
 
+/// The start of a server's trouble with links.
+pub(crate) const LINKS_NEED_ATTENTION: &str = "links need attention, see `links status`";
+
 /// How long this server may need to carry out a change that another one has committed.
 const CATCHING_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -330,6 +333,6 @@ impl Node {
             link => format!("`{link}` is {}", row.state),
         }));
         let states = Vec::from_iter(states.into_iter().take(8)).join(", ");
-        Some(format!("{prefix}links need attention, see `links status`: {states}"))
+        Some(format!("{prefix}{LINKS_NEED_ATTENTION}: {states}"))
     }
 }

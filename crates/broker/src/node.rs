@@ -20,6 +20,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::access_follower::AccessNotifier;
 use crate::balancing_state::BalancingState;
+use crate::clients::ClientConnections;
 use crate::cluster::ClusterMember;
 use crate::config::{GroupTimeouts, KeySource};
 use crate::coordinators::Coordinators;
@@ -97,6 +98,10 @@ pub(crate) struct Node {
     pub(crate) access: AccessNotifier,
     pub(crate) late_relay: LateRelay,
     pub(crate) histories: Histories,
+    /// The key hash of a new stream whose creator names none.
+    pub(crate) key_hash: liftbridge_types::KeyHash,
+    /// The connections of clients, which only the gate knows; unset in the simulator.
+    pub(crate) clients: OnceLock<Arc<dyn ClientConnections>>,
     pub(crate) served_links: ServedLinks,
     pub(crate) compacted_archives: CompactedArchives,
     /// The settings for its reports; unset in tests and in the simulator.

@@ -16,6 +16,7 @@
 //! | `mirrored` | queues whose streams are mirrors, or were before a failover |
 //! | `describing`, `seeking`, `replaying` | what operators ask |
 
+mod attention;
 mod catching_up;
 mod counting;
 mod dead_lettering;

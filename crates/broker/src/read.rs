@@ -4,6 +4,7 @@ mod cursors;
 mod epoch_end;
 mod fetch;
 mod groups;
+mod key_check;
 mod led_partition;
 mod seek;
 mod subscribe;

@@ -1,9 +1,8 @@
 //! What a server reports about itself: its release, its disk, its traffic, and the groups whose positions it keeps.
 //!
-//! Nothing is measured for a viewer that is not there. Lag is measured when a scrape or the console asks, by the server
-//! that keeps the position (`broker/admin/group_lag`). What only one server knows travels as its report
-//! (`broker/reports`): the HTTP API and `cluster upgrade` ask all servers for it. A question names its topic, such as
-//! one stream, so a report has no more than its page shows.
+//! Lag is measured when a scrape, the console or the history asks, by the server that keeps the position
+//! (`broker/admin/group_lag`). What only one server knows travels as its report: the HTTP API and `cluster upgrade` ask
+//! all servers for it. A question names its topic, such as one stream, so a report has no more than its page shows.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -15,6 +14,10 @@ use liftbridge_metadata_raft::RaftProgress;
 use liftbridge_partition::{MoveTraffic, PartitionStatus};
 use liftbridge_queues::Totals;
 use liftbridge_types::{BrokerIncarnation, GroupId, Offset, PartitionId, StreamId, StreamName};
+
+use crate::attention::Attention;
+use crate::clients::{ClientQuery, FoundClients};
+use crate::samples::Sample;
 
 /// The release of this software.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
@@ -38,6 +41,12 @@ pub enum ReportTopic {
     Sizes,
     /// The sizes of its replicas of the partitions that move, and what it sends for them.
     Moves,
+    /// Its part of the history.
+    Sample,
+    /// All lags, and what only this server knows to need attention.
+    Attention,
+    /// The connections of its clients.
+    Clients(ClientQuery),
 }
 
 /// Names a group. Kafka's clients and Liftbridge's can each have one with the same id.
@@ -94,6 +103,12 @@ pub struct ServerReport {
     pub move_traffic: MoveTraffic,
     /// Its offline replicas of partitions that move, each with the reason.
     pub offline: BTreeMap<(StreamId, PartitionId), String>,
+    /// Its part of the history. This and the next two are `None` for an older release.
+    pub sample: Option<Sample>,
+    /// What only it knows to need attention.
+    pub attention: Option<Attention>,
+    /// The connections of its clients.
+    pub clients: Option<FoundClients>,
 }
 
 /// What is wrong with a server's certificates and other files of its configuration. Only the program around the broker

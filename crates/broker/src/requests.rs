@@ -346,6 +346,8 @@ pub struct StreamDescription {
     pub subject: Subject,
     /// When it was created.
     pub created_at: Timestamp,
+    /// How a key chooses its partition.
+    pub key_hash: liftbridge_types::KeyHash,
     /// Its partitions, ordered by number.
     pub partitions: Vec<PartitionDescription>,
 }

@@ -8,6 +8,7 @@ mod founding;
 mod identity;
 mod join_cluster;
 mod lost_logs;
+mod open_metadata;
 mod ready;
 mod registration;
 mod server_id;

@@ -8,6 +8,7 @@ mod backup;
 mod bench;
 mod bridge;
 mod changed;
+mod clients;
 mod cluster;
 mod completions;
 mod config;
@@ -65,6 +66,9 @@ pub(crate) enum Command {
     /// Look at the cluster itself, and take servers out of it.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
+    /// List the connections of clients, or close one.
+    #[command(subcommand)]
+    Clients(clients::ClientsCommand),
     /// Look at single partitions.
     #[command(subcommand)]
     Partitions(partitions::PartitionsCommand),
@@ -154,6 +158,7 @@ pub(crate) async fn run(arguments: Arguments, program: Program) -> Result<(), Fa
         Command::Subscribe(command) => subscribe::run(command, &connection, &mut output).await,
         Command::Export(command) => export::run(&command, &connection.connect().await?, &mut output).await,
         Command::Cluster(command) => cluster::run(&command, &connection.connect().await?, &mut output).await,
+        Command::Clients(command) => clients::run(&command, &connection.connect().await?, &mut output).await,
         Command::Partitions(command) => partitions::run(&command, &connection.connect().await?, &mut output).await,
         Command::Producers(command) => producers::run(&command, &connection.connect().await?, &mut output).await,
         Command::Mqtt(command) => mqtt::run(&command, &connection.connect().await?, &mut output).await,

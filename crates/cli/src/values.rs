@@ -130,6 +130,12 @@ pub(crate) fn now() -> Timestamp {
     Timestamp::from_nanos(i64::try_from(since_epoch.as_nanos()).unwrap_or(i64::MAX))
 }
 
+/// Rounds down to hours or minutes, where that loses little.
+pub(crate) fn rough_time(seconds: u64) -> String {
+    let unit = [3600, 60].into_iter().find(|unit| seconds >= 3 * unit).unwrap_or(1);
+    liftbridge_types::duration_text(Duration::from_secs(seconds - seconds % unit))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

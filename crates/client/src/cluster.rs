@@ -7,6 +7,7 @@ mod address;
 mod batch_support;
 mod connections;
 mod connector;
+mod known_stream;
 mod metadata_cache;
 mod reach;
 mod routing;
@@ -23,6 +24,7 @@ pub(crate) use connections::{
     AccessClient, AdminClient, ApiClient, ArchiveClient, AuthClient, BatchesClient, Connections, LoginClient,
     OperationsClient, ProducersClient, QueuesClient, SchemasClient, Service, TransactionsClient,
 };
+use known_stream::{KnownStream, MetadataAnswer};
 pub(crate) use metadata_cache::MetadataCache;
 pub(crate) use reach::Reach;
 pub(crate) use routing::{PARTITIONS_AGE_MAX, Read, Router};

@@ -48,10 +48,12 @@ mod access;
 mod activity;
 mod admin;
 pub mod archive;
+mod attention;
 mod balancing;
 mod builder;
 mod client;
 mod cluster;
+mod connected_clients;
 mod consumer;
 mod convert;
 mod credentials;
@@ -93,12 +95,14 @@ pub use admin::{
     Member, MemberState, MemberVote, PartitionCounts, ReplicaStorage, StorageTroubles, Stranger, SurveyedServer,
     TroubledPage, TroubledPartition, TroubledReplica,
 };
+pub use attention::{Attention, AttentionItem};
 pub use balancing::{BalancingChange, BalancingSettings, BalancingStatus, PlacementTrouble};
 pub use builder::ClientBuilder;
 pub use client::Client;
 #[doc(hidden)]
 pub use cluster::LinksClient;
 pub use cluster::{BrokerInfo, ClusterMetadata, EventTimes, PartitionInfo, StreamInfo, TlsOptions};
+pub use connected_clients::{ClientRefusal, ConnectedClient, ConnectedClients};
 pub use consumer::{Consumer, ConsumerEvent, ConsumerOptions};
 pub use credentials::{Credentials, InvalidCredentials};
 pub use error::{
@@ -123,7 +127,7 @@ pub use liftbridge_types::{
     SubjectVersion, SyncPolicy, Timestamp, group_of_cursor,
 };
 pub use liftbridge_types::{
-    DescribedSetting, LinkFact, LinkedStream, LogPosition, Origin, SettingDefinition, TopicConfigs,
+    DescribedSetting, KeyHash, LinkFact, LinkedStream, LogPosition, Origin, SettingDefinition, TopicConfigs,
 };
 pub use links::check::{CheckedLink, LinkFinding, LinkReadiness, LinksCheck};
 #[doc(hidden)]

@@ -18,6 +18,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use liftbridge_types::KeyHash;
 use liftbridge_types::PartitionId;
 
 pub use ack::{PendingAck, Stored};
@@ -32,7 +33,6 @@ use crate::client::Client;
 use crate::error::PublishError;
 use crate::idempotence::Lost;
 use crate::produce::line::{Line, Shared};
-use crate::publish::partition_of_key;
 
 impl Client {
     /// Starts to set up a producer for one stream, which publishes in batches. It takes more messages a second
@@ -59,16 +59,17 @@ pub struct StreamProducer(Arc<Lines>);
 /// The lines to the partitions of the stream. Dropping this ends them after their last batch.
 struct Lines {
     lines: Vec<Arc<Line>>,
+    key_hash: KeyHash,
     shared: Arc<Shared>,
     /// The partition of messages without a key. It changes with each batch.
     turn: AtomicU32,
 }
 
 impl StreamProducer {
-    fn new(lines: Vec<Arc<Line>>, shared: Arc<Shared>) -> Self {
+    fn new(lines: Vec<Arc<Line>>, key_hash: KeyHash, shared: Arc<Shared>) -> Self {
         // Several producers must not all begin with the same partition.
         let turn = AtomicU32::new(rand::random());
-        Self(Arc::new(Lines { lines, shared, turn }))
+        Self(Arc::new(Lines { lines, key_hash, shared, turn }))
     }
 
     /// Takes a message, and waits while the producer's memory is used up. The returned future resolves to the outcome.
@@ -106,7 +107,7 @@ impl StreamProducer {
         let count = u32::try_from(lines.len()).unwrap_or(u32::MAX);
         let partition = match (record.partition, record.key) {
             (Some(partition), _) => partition,
-            (None, Some(key)) => partition_of_key(key, count),
+            (None, Some(key)) => self.0.key_hash.partition_of(key, count),
             (None, None) => self.0.partition_in_turn(&record, count),
         };
         let line = usize::try_from(partition.get()).ok().and_then(|number| lines.get(number));

@@ -28,6 +28,7 @@ use tonic::Code;
 pub use ack::Ack;
 pub use ack_future::AckFuture;
 pub use outgoing::Outgoing;
+pub(crate) use partitioner::Partitioning;
 pub use partitioner::{Partitioner, RoundRobin, partition_of_key};
 pub use producer::Producer;
 pub(crate) use publisher::Publisher;

@@ -1,5 +1,6 @@
 //! A client with its identity: decides its requests, and records each decision.
 
+use std::fmt::Display;
 use std::net::Ipv4Addr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use liftbridge_audit::{Actor, Class, Counter, Event};
 use liftbridge_auth::{AccessMode, Action, Authorized, Identity, InvalidToken, Owner, Resource};
 use metrics::counter;
 
+use crate::activity::Activity;
 use crate::clock::now;
 use crate::connection_info::Protocol;
 use crate::gate::{Gate, Shared, View};
@@ -33,6 +35,8 @@ pub(crate) struct Client {
     pub(crate) login: Login,
     owner: Owner,
     pub(crate) client_id: Option<Arc<str>>,
+    /// `None` if the server acts for a user that is not connected.
+    activity: Option<Activity>,
     permissions: ArcSwap<Permissions>,
 }
 
@@ -61,14 +65,32 @@ impl RequestCounters {
 }
 
 impl Caller {
-    pub(crate) fn new(gate: Gate, protocol: Protocol, actor: Actor, login: Login, client_id: Option<Arc<str>>) -> Self {
+    pub(crate) fn new(
+        gate: Gate,
+        protocol: Protocol,
+        actor: Actor,
+        login: Login,
+        client_id: Option<Arc<str>>,
+        activity: Option<Activity>,
+    ) -> Self {
         let permissions =
             ArcSwap::from_pointee(permissions_of(&gate.0, protocol, &actor, &login, client_id.as_deref()));
         let mut owner = Owner::of(&actor.identity, actor.from.map_or(Ipv4Addr::LOCALHOST.into(), |from| from.ip()));
         if rules_apply_to(protocol, &permissions.load().view) {
             owner = owner.with_identity(actor.identity.clone());
         }
-        Self(Arc::new(Client { gate, protocol, actor, login, owner, client_id, permissions }))
+        Self(Arc::new(Client { gate, protocol, actor, login, owner, client_id, activity, permissions }))
+    }
+
+    /// Notes for the list of clients why a request was refused. The gate notes its own refusals.
+    pub fn note_refusal(&self, reason: &dyn Display) {
+        self.0.activity.as_ref().inspect(|activity| activity.note_refusal(reason));
+    }
+
+    /// Notes a refusal of the gate, and returns it.
+    pub(crate) fn noted(&self, refusal: Refusal) -> Refusal {
+        self.note_refusal(&refusal);
+        refusal
     }
 
     /// The client's name and its source.
@@ -302,10 +324,10 @@ impl Caller {
     fn refuse(&self, permissions: &Permissions, need: Need<'_>) -> Refusal {
         RequestCounters { passed: None, observed: Some(self.record_denial(permissions, need, "denied")) }.count();
         let name = need.resource.name;
-        match self.identity().is_anonymous() && permissions.view.mode == AccessMode::Enforce {
+        self.noted(match self.identity().is_anonymous() && permissions.view.mode == AccessMode::Enforce {
             true => Refusal::NoCredentials,
             false => Refusal::Denied { action: need.action, resource: shortened(name).to_owned() },
-        }
+        })
     }
 
     fn record_denial(

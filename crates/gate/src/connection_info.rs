@@ -20,6 +20,19 @@ pub enum Protocol {
     Mqtt,
 }
 
+impl Protocol {
+    /// Its name in the audit log and in the list of clients.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Grpc => "grpc",
+            Self::Http => "http",
+            Self::Nats => "nats",
+            Self::Kafka => "kafka",
+            Self::Mqtt => "mqtt",
+        }
+    }
+}
+
 /// How a client is connected.
 #[derive(Clone, Copy, Debug)]
 pub enum Transport<'a> {

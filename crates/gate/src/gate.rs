@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use crate::accounts::Accounts;
 use crate::config::GateConfig;
+use crate::connections::Connections;
 use crate::denials::Denials;
 use crate::logins::Logins;
 use crate::metrics::POLICY_VERSION;
@@ -43,6 +44,7 @@ pub(crate) struct Shared {
     pub(crate) accounts: Accounts,
     pub(crate) pools: Pools,
     pub(crate) denials: Denials,
+    pub(crate) connections: Arc<Connections>,
     began: Instant,
 }
 
@@ -69,6 +71,7 @@ impl Gate {
             logins: Logins::new(),
             accounts: Accounts::new(config.quota_burst),
             denials: Denials::default(),
+            connections: Arc::new(Connections::new()),
             pools: Pools::new(config.limits),
             began: Instant::now(),
             config,
@@ -88,6 +91,7 @@ impl Gate {
             crate::audit_floods::show_floods(broker, audit);
             let follower: Weak<Shared> = Arc::downgrade(&self.0);
             broker.access().follow_access(follower);
+            broker.admin().report_clients(Arc::<Connections>::clone(&self.0.connections));
         }
     }
 

@@ -11,6 +11,7 @@ use liftbridge_types::NAME_BYTES_MAX;
 use parking_lot::Mutex;
 
 use crate::accounts::Slot;
+use crate::activity::Activity;
 use crate::caller::Caller;
 use crate::connection_info::{ConnectionInfo, LOCAL_NAME, Protocol, Transport};
 use crate::credentials::Credentials;
@@ -38,6 +39,7 @@ struct Connection {
     protocol: Protocol,
     /// The client as far as the connection shows it.
     actor: Actor,
+    activity: Activity,
     resources: ConnectionResources,
     /// Its permit from the quota of its address.
     place: Result<Option<Slot>, Refusal>,
@@ -45,6 +47,12 @@ struct Connection {
     slots: Mutex<Vec<Slot>>,
     /// The latest last.
     callers: Mutex<Vec<Remembered>>,
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.gate.0.connections.remove(&self.activity);
+    }
 }
 
 impl Gate {
@@ -66,22 +74,24 @@ impl Gate {
             }
             Transport::Local => (Identity::new(Source::Local, LOCAL_NAME), None, false),
         };
-        let name = match protocol {
-            Protocol::Grpc => "grpc",
-            Protocol::Http => "http",
-            Protocol::Nats => "nats",
-            Protocol::Kafka => "kafka",
-            Protocol::Mqtt => "mqtt",
-        };
-        let resources = ConnectionResources::new(
-            place,
-            Owner::of(&identity, from.map_or(Ipv4Addr::LOCALHOST.into(), |from| from.ip())),
-        );
-        let actor = Actor { identity, from, protocol: name, tls };
+        let activity = self.0.connections.add(protocol, from);
+        let owner = Owner::of(&identity, from.map_or(Ipv4Addr::LOCALHOST.into(), |from| from.ip()));
+        activity.note_login(&owner, None);
+        let resources = ConnectionResources::new(place, owner);
+        let actor = Actor { identity, from, protocol: protocol.name(), tls };
         let (slots, callers) = Default::default();
         let place =
             from.map_or(Ok(None), |from| self.0.accounts.place_of_address(&self.state(), from.ip(), self.0.uptime()));
-        GateSession(Arc::new(Connection { gate: self.clone(), protocol, actor, resources, place, slots, callers }))
+        GateSession(Arc::new(Connection {
+            gate: self.clone(),
+            protocol,
+            actor,
+            activity,
+            resources,
+            place,
+            slots,
+            callers,
+        }))
     }
 
     fn identity_in(&self, certificate: &[u8], from: SocketAddr) -> Identity {
@@ -95,6 +105,11 @@ impl Gate {
 }
 
 impl GateSession {
+    /// What the list of clients shows of the connection.
+    pub fn activity(&self) -> &Activity {
+        &self.0.activity
+    }
+
     /// Why the connection gets no answers but this one: its address has too many. The listener closes it soon.
     pub fn refusal(&self) -> Option<&Refusal> {
         self.0.place.as_ref().err()
@@ -164,7 +179,10 @@ impl GateSession {
     pub fn caller_for(&self, login: Login, client_id: Option<&str>) -> Caller {
         let client_id = client_id.filter(|id| is_name(id)).map(Arc::from);
         let actor = Actor { identity: login.identity.clone(), ..self.0.actor.clone() };
-        Caller::new(self.0.gate.clone(), self.0.protocol, actor, login, client_id)
+        let activity = Some(self.activity().clone());
+        let caller = Caller::new(self.0.gate.clone(), self.0.protocol, actor, login, client_id, activity);
+        self.activity().note_login(caller.owner(), caller.0.client_id.as_ref());
+        caller
     }
 
     /// Like [`Self::caller_for`], for a connection that stays with this login.

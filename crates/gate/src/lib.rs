@@ -29,6 +29,7 @@
 //! - A warm decision allocates nothing. In a pipelined call it is one atomic load and one comparison of names (`Pass`).
 
 mod accounts;
+mod activity;
 mod administration;
 mod attaching;
 mod audit_floods;
@@ -39,18 +40,21 @@ mod change;
 mod clock;
 mod config;
 mod connection_info;
+mod connections;
 mod credentials;
 mod denials;
 mod gate;
 mod gate_session;
 mod group_moves;
 mod groups;
+mod key_checks;
 mod login;
 mod logins;
 mod meter;
 mod metrics;
 mod mqtt;
 mod needs;
+mod operator_views;
 mod overlaps;
 mod partition_subjects;
 mod pass;
@@ -75,6 +79,7 @@ mod upkeep;
 mod user_passwords;
 
 pub use accounts::{AppliedLimit, Slot};
+pub use activity::Activity;
 pub use administration::{AccessError, Changed, Explained};
 pub use caller::Caller;
 pub use config::GateConfig;

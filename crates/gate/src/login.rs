@@ -121,6 +121,7 @@ impl GateSession {
         let actor = Actor { identity, ..self.actor().clone() };
         let (actor, reason) = (Some(&actor), Some(reason));
         self.gate().record(&Event { actor, reason, outcome: "failed", ..Event::new(Class::Login, "Login") });
+        self.activity().note_refusal(&refusal);
         refusal
     }
 }

@@ -48,7 +48,7 @@ impl Caller {
     /// # Errors
     /// When the client has as many as its quota allows.
     pub fn open_subscription(&self) -> Result<Option<Slot>, Refusal> {
-        self.permissions().allowances.open(Limit::Subscriptions, &self.gate().accounts)
+        self.permissions().allowances.open(Limit::Subscriptions, &self.gate().accounts).map_err(|it| self.noted(it))
     }
 
     /// The client's lowest quota of this kind, if it has one.
@@ -84,7 +84,7 @@ impl Caller {
                     let pause = timeout.unwrap_or_default().min(REFUSAL_PAUSE_MAX);
                     self.gate().accounts.count_refusal(account);
                     Box::pin(tokio::time::sleep(pause)).await;
-                    return Err(Refusal::Throttled { limit, wait: wait - pause });
+                    return Err(self.noted(Refusal::Throttled { limit, wait: wait - pause }));
                 }
             }
         }

@@ -113,7 +113,7 @@ impl Gate {
         };
         let actor = Actor { identity: login.identity.clone(), from: None, protocol: PROTOCOL_NAME, tls: false };
         // The rules apply as they do to a client of the API.
-        Ok(Caller::new(self, Protocol::Grpc, actor, login, None))
+        Ok(Caller::new(self, Protocol::Grpc, actor, login, None, None))
     }
 }
 

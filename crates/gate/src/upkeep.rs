@@ -68,6 +68,7 @@ impl Gate {
             }
             self.0.accounts.forget_idle(self.0.uptime());
             self.0.denials.catch_up();
+            self.0.connections.advance_rates();
             let _ = tokio::time::timeout(UPKEEP_INTERVAL, changes.changed()).await;
         }
     }

@@ -1,6 +1,7 @@
 //! Administration of streams, groups, queues and moves under `/v1`. The console has the same routes below
 //! `/console/api`.
 
+mod attention;
 mod balancing;
 mod dead_letter_changes;
 mod dead_letters;
@@ -154,11 +155,11 @@ async fn answer_about_queues(
             let choice = read(api, head, body).await?;
             json_answer(StatusCode::OK, dead_letter_changes::discard(caller, &name, choice).await?)
         }
-        _ => Box::pin(answer_about_moves(api, caller, head, parts, body)).await?,
+        _ => Box::pin(answer_about_cluster(api, caller, head, parts, body)).await?,
     })
 }
 
-async fn answer_about_moves(
+async fn answer_about_cluster(
     api: &Api,
     caller: &Caller,
     head: &Parts,
@@ -171,6 +172,10 @@ async fn answer_about_moves(
         ("POST", ["moves"]) => json_answer(StatusCode::OK, moves::start(caller, read(api, head, body).await?).await?),
         ("POST", ["moves", "cancel"]) => {
             json_answer(StatusCode::OK, moves::cancel(caller, read(api, head, body).await?).await?)
+        }
+        ("GET", ["attention"]) => {
+            query(&[])?;
+            json_answer(StatusCode::OK, attention::list(caller).await?)
         }
         ("GET", ["balancing"]) => {
             query(&[])?;

@@ -87,6 +87,7 @@ const ROUTES: &[Route] = &[
     ("/v1/moves", Handler::Admin(&["GET", "POST"]), admin::MOVES),
     ("/v1/moves/cancel", Handler::Admin(&["POST"]), &[]),
     ("/v1/balancing", Handler::Admin(&["GET", "PATCH"]), &[]),
+    ("/v1/attention", Handler::Admin(&["GET"]), &[]),
     ("/write", Handler::InfluxWrite(Version::One), &[&["db", "rp", "precision", "consistency"]]),
     ("/api/v2/write", Handler::InfluxWrite(Version::Two), &[&["bucket", "org", "precision"]]),
     ("/api/v3/write_lp", Handler::InfluxWrite(Version::Three), &[&["db", "precision", "no_sync", "accept_partial"]]),

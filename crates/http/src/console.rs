@@ -7,10 +7,12 @@ mod access;
 mod backups;
 mod call;
 mod changes;
+mod clients;
 mod cluster;
 mod cookies;
 mod export;
 mod foreign_pages;
+mod history;
 mod links;
 mod live;
 mod message_view;
@@ -63,6 +65,9 @@ const FILES: &[(&str, &str)] = files![
     "stream.js",
     "stream_changes.js",
     "figures.js",
+    "chart.js",
+    "history.js",
+    "clients.js",
     "moves.js",
     "mqtt.js",
     "users.js",
@@ -164,6 +169,8 @@ async fn try_answer(console: &Console, request: Request) -> Result<Response, Ref
             match name {
                 "session" => session::describe(&call),
                 "overview" => cluster::overview(&call).await?,
+                "history" => history::chart(&call)?,
+                "clients" => clients::list(&call).await?,
                 "cluster" => cluster::servers(&call).await?,
                 "log" => cluster::log(&call)?,
                 "settings" => cluster::settings(&call).await?,
@@ -216,6 +223,6 @@ fn served(content: &str) -> String {
 mod tests {
     #[test]
     fn all_files_together_are_small() {
-        assert!(super::FILES.iter().map(|(_, content)| super::served(content).len()).sum::<usize>() < 100 * 1024);
+        assert!(super::FILES.iter().map(|(_, content)| super::served(content).len()).sum::<usize>() < 120 * 1024);
     }
 }

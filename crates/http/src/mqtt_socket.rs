@@ -12,7 +12,7 @@ use axum::routing::get;
 use futures_util::future::BoxFuture;
 use http::header::{HeaderValue, SEC_WEBSOCKET_PROTOCOL};
 use hyper_util::rt::TokioIo;
-use liftbridge_gate::GateSession;
+use liftbridge_gate::{GateSession, Protocol};
 use tokio::io::DuplexStream;
 use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body;
 
@@ -57,6 +57,7 @@ fn upgrade(api: &Api, mqtt: ServeMqtt, mut request: Request) -> Result<Response,
         response.headers_mut().insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(SUBPROTOCOL));
     }
     let gate_session = request.extensions_mut().remove::<GateSession>().ok_or_else(Refusal::stopping)?;
+    gate_session.activity().note_protocol(Protocol::Mqtt);
     let in_use = request.extensions_mut().remove::<ConnectionInUse>();
     let upgrade = hyper::upgrade::on(request);
     tokio::spawn(async move {

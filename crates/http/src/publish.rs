@@ -16,6 +16,7 @@ mod row_schema;
 mod storing;
 
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -110,7 +111,9 @@ pub(super) async fn ingest(
     };
     let keyless = plan.idempotency.partition(&stream).unwrap_or_else(|| api.next_partition(&stream));
     let context = (&plan.context, api.message_bytes_max);
-    let routing = Routing { broker: &caller.broker, context, stream: &stream, named: plan.partition, keyless };
+    let has_hashed = &AtomicBool::new(false);
+    let routing =
+        Routing { broker: &caller.broker, context, stream: &stream, named: plan.partition, keyless, has_hashed };
     let may_be_refused = !plan.skips_bad_rows || !stream.readonly_partitions.is_empty();
     let is_checked = plan.lists_offsets || (held.is_whole && may_be_refused);
     // A quota needs the size of the rows in advance.
@@ -131,16 +134,17 @@ pub(super) async fn ingest(
     let passed = pass_rows(&mut parser, &mut row_schema, routing, &mut held, body, &mut storing).await;
     let (mut report, failure) = storing.finish().await;
     report.schema_id = row_schema.schema_id();
-    report.columns = parser.columns().map(<[String]>::to_vec);
-    if let Some(found) = parser.type_report() {
-        report.types = found.columns;
-        report.warnings = found.warnings;
-    }
+    report.describe_columns(&parser);
     count_rows("published", report.published - report.duplicates);
     count_rows("bad", report.refused.count);
     count_rows("failed", report.failed);
     // A failure to store comes first: it concerns an earlier row, and the sender must not drop its data.
     let Some(mut refusal) = failure.or(passed.err()) else {
+        if has_hashed.load(Ordering::Relaxed) && stream.partition_count > 1 && report.partitions.is_some() {
+            let own_start = |partition| report.first_offset_in(partition);
+            let warning = caller.gate.key_warning_after(&caller.broker, &stream, &own_start).await;
+            report.warnings.extend(warning);
+        }
         return report.refused_duplicates().map_or(Ok(report), Err);
     };
     if refusal.code == Code::BadBody && report.published > 0 && body.is_compressed() {

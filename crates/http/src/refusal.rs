@@ -97,6 +97,10 @@ pub(super) struct Refusal {
     pub(super) details: Box<Details>,
 }
 
+/// Marks an answer as a refusal, for the list of clients.
+#[derive(Clone, Debug)]
+pub(super) struct RefusalText(pub(super) String);
+
 /// What only some refusals have.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(super) struct Details {
@@ -206,6 +210,7 @@ impl Refusal {
     /// The answer, with this body.
     pub(super) fn answer_with(&self, body: &impl Serialize) -> Response {
         let mut answer = json_line(self.code.status(), body);
+        answer.extensions_mut().insert(RefusalText(self.error.clone()));
         let (name, value) = match self.code {
             Code::Unavailable => (header::RETRY_AFTER, "1"),
             Code::Unauthorized => (header::WWW_AUTHENTICATE, r#"Basic realm="liftbridge", Bearer"#),

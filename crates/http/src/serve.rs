@@ -26,6 +26,7 @@ use crate::console::{self, Console};
 use crate::context::Api;
 use crate::mqtt_socket::{self, ServeMqtt};
 use crate::outage::Outages;
+use crate::refusal::RefusalText;
 use crate::under_way::{ConnectionInUse, UnderWay};
 use crate::{api, health, metrics};
 
@@ -127,7 +128,7 @@ impl HttpServer {
 
 impl Serve for HttpServer {
     /// Returns when the connection ends, and the WebSocket that it may become.
-    async fn serve(&self, connection: Connection, lifetime: Lifetime) {
+    async fn serve(&self, mut connection: Connection, lifetime: Lifetime) {
         // An outage closes this connection as a stop does: after the answers that are under way.
         let lifetime = Lifetime { stopping: lifetime.stopping.child_token(), ..lifetime };
         let closing = &lifetime.stopping;
@@ -147,6 +148,8 @@ impl Serve for HttpServer {
             .keep_alive(!gate_session.is_refused());
         let service = service_fn(|mut request: http::Request<Incoming>| {
             drop(throttle.on_call());
+            liftbridge_listener::note_user_agent(&gate_session, request.headers());
+            let activity = gate_session.activity().clone();
             let under_way = UnderWay::begin(&request, &gate_session, &turn, requests.token());
             request.extensions_mut().insert(gate_session.clone());
             request.extensions_mut().insert(throttle.clone());
@@ -160,6 +163,9 @@ impl Serve for HttpServer {
                     Ok(under_way) => under_way.answer(answered.await?),
                     Err(refusal) => refusal.into_response(),
                 };
+                if let Some(RefusalText(text)) = answer.extensions().get() {
+                    activity.note_refusal(text);
+                }
                 outages.close_after(&mut answer, version, &closing);
                 Ok::<_, Infallible>(answer)
             }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::OptionFuture;
 use liftbridge_kafka_codec::Frame;
+use liftbridge_listener_core::WatchedSocket;
 use liftbridge_pool::Claim;
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::sync::mpsc;
@@ -35,6 +36,8 @@ struct Counted {
 
 pub(crate) async fn serve((source, target): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin), mut session: Session) {
     let context = std::sync::Arc::clone(&session.context);
+    let source = WatchedSocket::new(source, &session.gate_session);
+    let target = WatchedSocket::new(target, &session.gate_session);
     let closing = tokio::select! {
         biased;
         // Waiting requests would never be answered, and the metadata here is out of date.

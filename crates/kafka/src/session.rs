@@ -136,6 +136,9 @@ impl Session {
     /// Clients name their software at the start of each connection.
     pub(crate) fn note_software(&mut self, name: &str, version: &str) {
         self.fixed_epoch = fixed_epoch_for(name, version);
+        if !name.is_empty() {
+            self.gate_session.activity().note_library(&format_args!("{name} {version}"));
+        }
     }
 
     /// Whether the client has not shown yet that it may do anything.
@@ -278,6 +281,7 @@ impl Client {
     /// A topic that the client may know of. A client without rights does not learn whether it exists.
     pub(crate) fn topic(&self, name: &str) -> Result<Arc<AgreedStream>, Failure> {
         if !self.sees(name) {
+            self.caller.note_refusal(&format_args!("TOPIC_AUTHORIZATION_FAILED: no rule allows the topic `{name}`"));
             return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED.into());
         }
         let stream = self.stream_or_view(topic_name(name)?.as_str());

@@ -4,7 +4,9 @@
 mod acceptor;
 mod log_throttle;
 mod tls;
+mod watched_socket;
 
 pub use acceptor::{Acceptor, ClientSocket, NotAccepted, Service};
 pub use log_throttle::LogThrottle;
 pub use tls::{CurrentTls, accept_tls, client_certificate};
+pub use watched_socket::WatchedSocket;

@@ -13,7 +13,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use liftbridge_auth::Identity;
-use liftbridge_gate::{ConnectionInfo, Gate, GateSession, Protocol};
+use liftbridge_gate::{Activity, ConnectionInfo, Gate, GateSession, Protocol};
 use liftbridge_pool::ConnectionPermit;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
@@ -62,6 +62,8 @@ pub struct Connection {
     /// `None` on the local socket.
     place: Option<ConnectionPermit>,
     throttle: ReadThrottle,
+    /// Set once it is presented to the gate. Connections between servers are not.
+    activity: Option<Activity>,
 }
 
 struct Opening {
@@ -108,6 +110,7 @@ impl Connection {
             pings: Some(PingWatch::new()),
             place: None,
             throttle: ReadThrottle::default(),
+            activity: None,
         }
     }
 
@@ -122,6 +125,7 @@ impl Connection {
     }
 
     fn poll_throttled(&mut self, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        self.activity.iter().try_for_each(|activity| activity.before_read(context))?;
         let bytes_max =
             ready!(self.throttle.poll_open(context, self.place.as_ref().is_some_and(ConnectionPermit::is_stranger)));
         let filled_before = buffer.filled().len();
@@ -135,13 +139,20 @@ impl Connection {
         } else {
             ready!(read(buffer))?;
         }
-        Poll::Ready(self.throttle.on_read(buffer.filled().len() - filled_before))
+        let count = buffer.filled().len() - filled_before;
+        self.activity.iter().for_each(|activity| activity.count_read(count));
+        Poll::Ready(self.throttle.on_read(count))
+    }
+
+    fn before_write(&self, context: &Context<'_>) -> io::Result<()> {
+        self.activity.iter().try_for_each(|activity| activity.before_write(context))
     }
 
     fn note_written(&mut self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         self.throttle.on_write(written.is_pending());
-        if let (Some(pings), Poll::Ready(Ok(bytes))) = (&mut self.pings, &written) {
-            pings.on_written(*bytes);
+        if let Poll::Ready(Ok(bytes)) = written {
+            self.pings.iter_mut().for_each(|pings| pings.on_written(bytes));
+            self.activity.iter().for_each(|activity| activity.count_written(bytes));
         }
         written
     }
@@ -179,13 +190,15 @@ impl Connection {
     }
 
     /// Presents a client's connection to the gate.
-    pub fn visit(&self, gate: &Gate, protocol: Protocol) -> GateSession {
+    pub fn visit(&mut self, gate: &Gate, protocol: Protocol) -> GateSession {
         let transport = match &self.transport {
             Transport::Plain(_, peer) => liftbridge_gate::Transport::Plain(*peer),
             Transport::Encrypted(_, peer) => liftbridge_gate::Transport::Tls(*peer, self.certificate()),
             Transport::Local(_) => liftbridge_gate::Transport::Local,
         };
-        gate.visit_at(self.place.clone(), ConnectionInfo { protocol, transport })
+        let gate_session = gate.visit_at(self.place.clone(), ConnectionInfo { protocol, transport });
+        self.activity = Some(gate_session.activity().clone());
+        gate_session
     }
 }
 
@@ -221,6 +234,7 @@ impl AsyncRead for Connection {
 impl AsyncWrite for Connection {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
+        this.before_write(context)?;
         let written = on_stream!(&mut this.transport, |stream| Pin::new(stream).poll_write(context, bytes));
         this.note_written(written)
     }
@@ -231,6 +245,7 @@ impl AsyncWrite for Connection {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
+        this.before_write(context)?;
         let written = on_stream!(&mut this.transport, |stream| Pin::new(stream).poll_write_vectored(context, slices));
         this.note_written(written)
     }

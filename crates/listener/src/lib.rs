@@ -25,6 +25,7 @@ mod read_throttle;
 pub mod testing;
 mod tls;
 mod trace_headers;
+mod user_agent;
 
 pub use connection::Connection;
 pub use counted_answer::{CountedAnswer, Turn, WhenFull, call_bytes};
@@ -39,3 +40,4 @@ pub use ping_watch::{Backlog, PING_INTERVAL, PING_TIME_MAX};
 pub use read_throttle::{Hold, ThrottleHandle};
 pub use tls::{ClientAuthorities, Credentials, HttpFlavor, Tls, TlsError, TlsFiles, key_pair_error, verifier};
 pub use trace_headers::{StoredContext, carried};
+pub use user_agent::note_user_agent;

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use liftbridge_boxed::boxed;
 use liftbridge_broker::Broker;
 use liftbridge_gate::{Gate, GateSession, Protocol};
-use liftbridge_listener_core::{Acceptor, ClientSocket, CurrentTls, NotAccepted, Service};
+use liftbridge_listener_core::{Acceptor, ClientSocket, CurrentTls, NotAccepted, Service, WatchedSocket};
 use liftbridge_mqtt_state::TopicStreams;
 use liftbridge_pool::{Pool, Purpose};
 use liftbridge_types::HostPort;
@@ -157,8 +157,12 @@ impl Service for TcpService {
 
     async fn serve(&self, socket: ClientSocket, _: SocketAddr, session: GateSession) {
         match socket {
-            ClientSocket::Plain(stream) => serve(Arc::clone(&self.0), stream, session).await,
-            ClientSocket::Tls(stream) => serve(Arc::clone(&self.0), stream, session).await,
+            ClientSocket::Plain(stream) => {
+                serve(Arc::clone(&self.0), WatchedSocket::new(stream, &session), session).await
+            }
+            ClientSocket::Tls(stream) => {
+                serve(Arc::clone(&self.0), WatchedSocket::new(stream, &session), session).await
+            }
         }
     }
 }

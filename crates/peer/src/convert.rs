@@ -4,6 +4,7 @@ mod calls;
 mod cursors;
 mod fetch;
 mod groups;
+mod operator_views;
 mod publish;
 mod replication;
 mod report;

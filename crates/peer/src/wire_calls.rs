@@ -33,6 +33,7 @@ macro_rules! rpcs {
             Unread tell_unread: UnreadPartitions;
             AccessStatus fetch_access_standing: AskAccessStatus;
             Report report: AskReport;
+            CloseClient close_client: liftbridge_broker::CloseClient;
             Committed fetch_committed: AskCommitted;
             GroupStreams fetch_group_streams: AskGroupStreams;
             KafkaOffsets change_kafka_offsets: KafkaOffsetChanges;
@@ -274,6 +275,15 @@ impl WireCall for AskReport {
 
     fn of_older_server() -> Option<Self::Answer> {
         Some(None)
+    }
+}
+
+impl WireCall for liftbridge_broker::CloseClient {
+    wire! { CloseClientRequest -> CloseClientAnswer;
+        |Self { id }| v1::CloseClientRequest { id };
+        |was_found| v1::CloseClientAnswer { was_found };
+        |_, wire| Ok(Self { id: wire.id });
+        |wire| Ok(wire.was_found);
     }
 }
 

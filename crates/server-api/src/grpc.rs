@@ -28,6 +28,7 @@ mod moves;
 mod mqtt_sessions;
 mod observed;
 mod operations;
+mod operator_views;
 mod positions;
 mod producers;
 mod publish;

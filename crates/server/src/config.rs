@@ -40,7 +40,7 @@ use liftbridge_http::{ConsoleConfig, HttpApiConfig, HttpTls, InvalidOrigin};
 use liftbridge_listener::{ClientAuthorities, TlsFiles};
 use liftbridge_nats::AttachmentConfig;
 use liftbridge_server_api::LinksConfig;
-use liftbridge_types::{AckPolicy, BrokerId, InvalidName, StreamSettings};
+use liftbridge_types::{AckPolicy, BrokerId, InvalidName, KeyHash, StreamSettings};
 use thiserror::Error;
 
 use access::{Access, AccessError, FIRST_USER_VARIABLE};
@@ -61,6 +61,7 @@ pub(crate) use schemas::{Registry, Schemas};
 pub(crate) use settings::{SettingError, Settings};
 pub(crate) use value::Raw;
 
+const QUORUM_KEYS: [&str; 2] = ["clustering.raft.max.quorum.size", "clustering.raft.voters"];
 /// With a shorter timeout, a consumer would leave its group at every short pause of a busy machine.
 const GROUP_TIMEOUT_MIN: Duration = Duration::from_millis(100);
 /// With a shorter interval, a server with little data would read it all the time.
@@ -107,6 +108,8 @@ pub(crate) struct Config {
     /// How long a transactional name is kept without use.
     pub(crate) transactional_name_expiry: Duration,
     pub(crate) queues_bytes_max: usize,
+    pub(crate) history_bytes_max: usize,
+    pub(crate) key_hash: KeyHash,
     pub(crate) connections_max: usize,
     pub(crate) subscriptions_max: usize,
     pub(crate) snapshot_threshold: u64,
@@ -226,9 +229,7 @@ impl Config {
         let clustering = Clustering::new(&settings, server_id.as_ref())?;
         let (addresses, unnamed_host) = addresses(&settings, clustering.peers.as_ref())?;
         let mut warnings = Vec::from_iter(settings.warnings.iter().cloned().chain(unnamed_host));
-        for key in ["clustering.raft.max.quorum.size", "clustering.raft.voters"] {
-            warnings.extend(even_quorum(key, settings.number(key)));
-        }
+        warnings.extend(QUORUM_KEYS.into_iter().filter_map(|key| even_quorum(key, settings.number(key))));
         let master_keys = master_keys(&settings, variable(KEY_VARIABLE))?;
         let tls = tls(&settings)?;
         let data_directory =
@@ -260,6 +261,8 @@ impl Config {
             read_bytes_max: size(&settings, "limits.read.bytes"),
             producers: producers(&settings),
             queues_bytes_max: size(&settings, "limits.queues.bytes"),
+            history_bytes_max: size(&settings, "limits.history.bytes"),
+            key_hash: settings.text("streams.key.hash").and_then(|name| KeyHash::named(&name)).unwrap_or_default(),
             transaction_timeout_max: settings.duration("transactions.timeout.max").max(Duration::from_mins(1)),
             transactional_name_expiry: settings.duration("transactions.expire.after").max(Duration::from_secs(1)),
             connections_max: size(&settings, "limits.connections"),

@@ -183,7 +183,7 @@ async fn start_and_serve(prepared: Prepared, mut supervisor: Supervisor) -> Resu
     privacy::hide_present_files(&config, &broker.cluster_id());
     process.report_to(&broker);
     let mut live = Live::start(&config, arguments, process, broker.id().clone());
-    tokio::spawn(broker.admin().measure_rates());
+    tokio::spawn(broker.admin().keep_history());
     edges.guard.begin(&config).await?;
     if let Some(nats) = &mut edges.nats {
         nats.serve(&broker, &config.namespace, edges.peers.as_ref());
@@ -380,6 +380,8 @@ fn broker_config(config: &Config, server: &Server, peers: Option<&PeerListener>)
             ..Default::default()
         },
         queues_bytes_max: config.queues_bytes_max as u64,
+        history_bytes_max: config.history_bytes_max,
+        key_hash: config.key_hash,
         subscriptions_max: config.subscriptions_max,
         snapshot_threshold: config.snapshot_threshold,
         snapshot_retain: config.snapshot_retain,

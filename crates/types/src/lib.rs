@@ -12,6 +12,7 @@ mod delay;
 mod duration_text;
 mod go_duration;
 mod host_port;
+mod key_hash;
 mod links;
 mod log_position;
 mod message;
@@ -49,6 +50,7 @@ pub use duration_text::{
 };
 pub use go_duration::parse as parse_go_duration;
 pub use host_port::{HostPort, InvalidAddress, WrittenAddress, bracketed, is_loopback, is_wildcard, parse_host};
+pub use key_hash::KeyHash;
 pub use links::{LinkFact, LinkedStream, ORIGIN_HEADER, Origin, offsets_in_gaps};
 pub use log_position::{InvalidPosition, LogPosition, WrittenPosition};
 pub use message::{

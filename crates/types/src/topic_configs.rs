@@ -42,7 +42,11 @@ impl TopicConfigs {
 
     /// The value of a config, if it is set and has this type.
     pub fn get<T: FromStr>(&self, name: &str) -> Option<T> {
-        self.0.get(name)?.parse().ok()
+        self.text(name)?.parse().ok()
+    }
+
+    pub(crate) fn text(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
     }
 
     /// Sets a config.

@@ -6875,6 +6875,105 @@ pub struct RejectedLastInSync {
     pub partitions: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListAttentionRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListAttentionResponse {
+    /// The first 1,000, the most urgent kinds first.
+    #[prost(message, repeated, tag = "1")]
+    pub items: ::prost::alloc::vec::Vec<AttentionItem>,
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+    /// Some server or partition has not answered, so more may need attention.
+    #[prost(bool, tag = "3")]
+    pub is_partial: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AttentionItem {
+    /// `cluster`, `server`, `disk`, `link`, `queue`, `dead-letters`, `group`, `kafka-group` or `mqtt`.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// The server, link, queue or group. Empty for the kinds `cluster` and `mqtt`.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// A whole sentence.
+    #[prost(string, tag = "3")]
+    pub text: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListClientsRequest {
+    /// Only clients that have this text in their protocol, address, user, client id or library.
+    #[prost(string, tag = "1")]
+    pub find: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListClientsResponse {
+    /// The busiest 1,000.
+    #[prost(message, repeated, tag = "1")]
+    pub clients: ::prost::alloc::vec::Vec<ConnectedClient>,
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+    /// The servers whose clients are missing, because they do not answer or have an older release.
+    #[prost(string, repeated, tag = "3")]
+    pub missing_servers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConnectedClient {
+    /// Names the connection for `CloseClient`.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub server: ::prost::alloc::string::String,
+    /// `grpc`, `http`, `kafka`, `mqtt` or `nats`.
+    #[prost(string, tag = "3")]
+    pub protocol: ::prost::alloc::string::String,
+    /// Absent on the local socket.
+    #[prost(string, optional, tag = "4")]
+    pub address: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "5")]
+    pub user: ::core::option::Option<::prost::alloc::string::String>,
+    /// The client chooses these two itself, so they prove nothing.
+    #[prost(string, optional, tag = "6")]
+    pub client_id: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "7")]
+    pub library: ::core::option::Option<::prost::alloc::string::String>,
+    /// Unix ns.
+    #[prost(int64, tag = "8")]
+    pub connected_at: i64,
+    /// Bytes per second, over the last 10 to 20 seconds.
+    #[prost(uint64, tag = "9")]
+    pub in_bytes_per_second: u64,
+    #[prost(uint64, tag = "10")]
+    pub out_bytes_per_second: u64,
+    #[prost(message, optional, tag = "11")]
+    pub last_refusal: ::core::option::Option<ClientRefusal>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClientRefusal {
+    /// Unix ns.
+    #[prost(int64, tag = "1")]
+    pub at: i64,
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CloseClientRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CloseClientResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckKeysRequest {
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckKeysResponse {
+    /// What does not fit, and the cure. Absent if all fits, or the client may not publish to the stream.
+    #[prost(string, optional, tag = "1")]
+    pub warning: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListMovesRequest {}
 /// Figures that are not known are absent.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7224,7 +7323,7 @@ pub struct ReportRequest {
     #[prost(uint64, tag = "7")]
     pub index: u64,
     /// An older release ignores this, and goes by `with_use`.
-    #[prost(oneof = "report_request::Topic", tags = "2, 3, 4, 5, 6, 8, 9")]
+    #[prost(oneof = "report_request::Topic", tags = "2, 3, 4, 5, 6, 8, 9, 10, 11, 12")]
     pub topic: ::core::option::Option<report_request::Topic>,
 }
 /// Nested message and enum types in `ReportRequest`.
@@ -7251,6 +7350,14 @@ pub mod report_request {
         /// The sizes of its replicas of the partitions that move, and what it sends for them.
         #[prost(bool, tag = "9")]
         Moves(bool),
+        /// The rates and lags for the history.
+        #[prost(bool, tag = "10")]
+        Sample(bool),
+        /// All lags, and what only this server knows to need attention.
+        #[prost(bool, tag = "11")]
+        Attention(bool),
+        #[prost(message, tag = "12")]
+        Clients(super::ClientQuery),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7307,6 +7414,62 @@ pub struct ServerReport {
     /// Only for the topic `moves`.
     #[prost(message, repeated, tag = "21")]
     pub offline: ::prost::alloc::vec::Vec<ReportedOffline>,
+    /// Each of these three is only for its topic, and is absent for an older release.
+    #[prost(message, optional, tag = "22")]
+    pub sample: ::core::option::Option<ReportedSample>,
+    #[prost(message, optional, tag = "23")]
+    pub attention: ::core::option::Option<ListAttentionResponse>,
+    #[prost(message, optional, tag = "24")]
+    pub clients: ::core::option::Option<ListClientsResponse>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClientQuery {
+    #[prost(string, tag = "1")]
+    pub find: ::prost::alloc::string::String,
+    /// Only the connections of this user.
+    #[prost(string, optional, tag = "2")]
+    pub owner: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportedSample {
+    /// A stream without traffic is left out.
+    #[prost(message, repeated, tag = "1")]
+    pub streams: ::prost::alloc::vec::Vec<SampledStream>,
+    #[prost(message, repeated, tag = "2")]
+    pub readers: ::prost::alloc::vec::Vec<SampledReader>,
+}
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct SampledStream {
+    #[prost(uint64, tag = "1")]
+    pub stream_id: u64,
+    #[prost(double, tag = "2")]
+    pub in_per_second: f64,
+    #[prost(double, tag = "3")]
+    pub out_per_second: f64,
+}
+/// A group or a queue in one stream. Figures that are not known are absent.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SampledReader {
+    #[prost(uint64, tag = "4")]
+    pub stream_id: u64,
+    #[prost(uint64, optional, tag = "5")]
+    pub lag: ::core::option::Option<u64>,
+    #[prost(double, optional, tag = "6")]
+    pub done_per_second: ::core::option::Option<f64>,
+    #[prost(oneof = "sampled_reader::Reader", tags = "1, 2, 3")]
+    pub reader: ::core::option::Option<sampled_reader::Reader>,
+}
+/// Nested message and enum types in `SampledReader`.
+pub mod sampled_reader {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Reader {
+        #[prost(string, tag = "1")]
+        OwnGroup(::prost::alloc::string::String),
+        #[prost(string, tag = "2")]
+        KafkaGroup(::prost::alloc::string::String),
+        #[prost(string, tag = "3")]
+        Queue(::prost::alloc::string::String),
+    }
 }
 /// A replica that can store nothing.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8246,6 +8409,106 @@ pub mod operations_client {
                 .insert(GrpcMethod::new("liftbridge.v1.Operations", "KickMqttSession"));
             crate::untyped::call(&mut self.inner, req, path, codec).await
         }
+        /// What needs an operator's attention, as far as the client may see it. Any server answers.
+        pub async fn list_attention(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListAttentionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListAttentionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::untyped::UntypedCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/ListAttention",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "ListAttention"));
+            crate::untyped::call(&mut self.inner, req, path, codec).await
+        }
+        /// The connections of clients to all servers. Without the right `Diagnose`, a user gets only its own. Any server answers.
+        pub async fn list_clients(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListClientsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListClientsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::untyped::UntypedCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/ListClients",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "ListClients"));
+            crate::untyped::call(&mut self.inner, req, path, codec).await
+        }
+        /// Closes the connection of a client. Any server answers. NOT_FOUND: no server has such a connection.
+        pub async fn close_client(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CloseClientRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CloseClientResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::untyped::UntypedCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/CloseClient",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "CloseClient"));
+            crate::untyped::call(&mut self.inner, req, path, codec).await
+        }
+        /// Whether the newest keys of a stream are where its key hash would put them. The called server looks at its replicas.
+        pub async fn check_keys(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::untyped::UntypedCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/CheckKeys",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "CheckKeys"));
+            crate::untyped::call(&mut self.inner, req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -8416,6 +8679,38 @@ pub mod operations_server {
             request: tonic::Request<super::KickMqttSessionRequest>,
         ) -> std::result::Result<
             tonic::Response<super::KickMqttSessionResponse>,
+            tonic::Status,
+        >;
+        /// What needs an operator's attention, as far as the client may see it. Any server answers.
+        async fn list_attention(
+            &self,
+            request: tonic::Request<super::ListAttentionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListAttentionResponse>,
+            tonic::Status,
+        >;
+        /// The connections of clients to all servers. Without the right `Diagnose`, a user gets only its own. Any server answers.
+        async fn list_clients(
+            &self,
+            request: tonic::Request<super::ListClientsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListClientsResponse>,
+            tonic::Status,
+        >;
+        /// Closes the connection of a client. Any server answers. NOT_FOUND: no server has such a connection.
+        async fn close_client(
+            &self,
+            request: tonic::Request<super::CloseClientRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CloseClientResponse>,
+            tonic::Status,
+        >;
+        /// Whether the newest keys of a stream are where its key hash would put them. The called server looks at its replicas.
+        async fn check_keys(
+            &self,
+            request: tonic::Request<super::CheckKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckKeysResponse>,
             tonic::Status,
         >;
     }
@@ -9337,6 +9632,186 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = KickMqttSessionSvc(inner);
+                        let codec = crate::untyped::UntypedCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Operations/ListAttention" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListAttentionSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::ListAttentionRequest>
+                    for ListAttentionSvc<T> {
+                        type Response = super::ListAttentionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListAttentionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::list_attention(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListAttentionSvc(inner);
+                        let codec = crate::untyped::UntypedCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Operations/ListClients" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListClientsSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::ListClientsRequest>
+                    for ListClientsSvc<T> {
+                        type Response = super::ListClientsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListClientsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::list_clients(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListClientsSvc(inner);
+                        let codec = crate::untyped::UntypedCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Operations/CloseClient" => {
+                    #[allow(non_camel_case_types)]
+                    struct CloseClientSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::CloseClientRequest>
+                    for CloseClientSvc<T> {
+                        type Response = super::CloseClientResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CloseClientRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::close_client(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CloseClientSvc(inner);
+                        let codec = crate::untyped::UntypedCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Operations/CheckKeys" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckKeysSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::CheckKeysRequest>
+                    for CheckKeysSvc<T> {
+                        type Response = super::CheckKeysResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckKeysRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::check_keys(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckKeysSvc(inner);
                         let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -12900,6 +13375,11 @@ pub struct DiscardAnswer {
     pub failure: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CloseClientAnswer {
+    #[prost(bool, tag = "1")]
+    pub was_found: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GroupStreamsRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GroupStreamsAnswer {
@@ -14265,6 +14745,31 @@ pub mod peer_client {
             req.extensions_mut().insert(GrpcMethod::new("liftbridge.v1.Peer", "Report"));
             crate::untyped::call(&mut self.inner, req, path, codec).await
         }
+        /// Closes the connection of a client, if the called server has it.
+        pub async fn close_client(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CloseClientRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CloseClientAnswer>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::untyped::UntypedCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/CloseClient",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "CloseClient"));
+            crate::untyped::call(&mut self.inner, req, path, codec).await
+        }
         /// The committed messages of partitions that the called server leads. It resumes none.
         pub async fn fetch_committed(
             &mut self,
@@ -14894,6 +15399,14 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::ReportRequest>,
         ) -> std::result::Result<tonic::Response<super::ServerReport>, tonic::Status>;
+        /// Closes the connection of a client, if the called server has it.
+        async fn close_client(
+            &self,
+            request: tonic::Request<super::CloseClientRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CloseClientAnswer>,
+            tonic::Status,
+        >;
         /// The committed messages of partitions that the called server leads. It resumes none.
         async fn fetch_committed(
             &self,
@@ -15618,6 +16131,49 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReportSvc(inner);
+                        let codec = crate::untyped::UntypedCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/CloseClient" => {
+                    #[allow(non_camel_case_types)]
+                    struct CloseClientSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::CloseClientRequest>
+                    for CloseClientSvc<T> {
+                        type Response = super::CloseClientAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CloseClientRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::close_client(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CloseClientSvc(inner);
                         let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

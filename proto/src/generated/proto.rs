@@ -588,6 +588,9 @@ pub struct StreamMetadata {
     /// Unix ns.
     #[prost(int64, tag = "5")]
     pub creation_timestamp: i64,
+    /// How a key chooses its partition: `murmur2`, or empty for CRC-32. An extension of the original API.
+    #[prost(string, tag = "1001")]
+    pub key_hash: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `StreamMetadata`.
 pub mod stream_metadata {

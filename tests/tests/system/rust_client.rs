@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use futures_util::StreamExt;
-use liftbridge_client::{Client, ConsumerOptions, NewStream, Outgoing, Start, Stop, Subscribe, partition_of_key};
+use liftbridge_client::{
+    Client, ConsumerOptions, KeyHash, NewStream, Outgoing, Record, Start, Stop, Subscribe, partition_of_key,
+};
 use liftbridge_tests::server::{Options, Server, within};
 use tempfile::TempDir;
 
@@ -33,6 +35,25 @@ async fn keyed_messages_are_read_from_all_partitions_with_and_without_a_group() 
     let of_group: BTreeSet<String> = within("all messages", of_group).await;
     assert_eq!(of_group, keys);
     consumer.close().await.unwrap();
+}
+
+#[tokio::test]
+async fn every_way_to_publish_by_key_follows_the_hash_of_the_stream() {
+    let data = TempDir::new().unwrap();
+    let server = Server::start(data.path()).await;
+    let client = Client::builder([server.grpc.to_string()]).connect().await.unwrap();
+    client.create_stream(NewStream::new("orders").partitions(PARTITIONS)).await.unwrap();
+    for hash in [KeyHash::Crc32, KeyHash::Murmur2] {
+        client.set_key_hash("orders", hash).await.unwrap();
+        let producer = client.producer_for("orders").build().await.unwrap();
+        for key in (0..12).map(|number| format!("customer-{number}")) {
+            let expected = hash.partition_of(key.as_bytes(), PARTITIONS);
+            let message = Outgoing::new("order").key(key.clone()).by_key();
+            assert_eq!(client.publish_acked("orders", message).await.unwrap().partition, expected);
+            let sent = producer.send(Record::new(b"order").key(&key)).await.unwrap();
+            assert_eq!(sent.await.unwrap().partition, expected);
+        }
+    }
 }
 
 #[tokio::test]

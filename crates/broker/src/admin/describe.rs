@@ -105,6 +105,7 @@ impl AdminCalls<'_> {
             name: stream.name.clone(),
             subject: stream.subject.clone(),
             created_at: stream.created_at,
+            key_hash: liftbridge_types::KeyHash::of(&stream.overrides.topic_configs),
             partitions: partitions.map(|(id, agreed)| describe_partition(id, agreed, here.as_deref())).collect(),
         }
     }

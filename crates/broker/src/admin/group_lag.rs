@@ -1,5 +1,5 @@
 //! Measures how far consumer groups are behind. The server that keeps a position measures it, so groups without members
-//! count too. It measures only when it is asked.
+//! count too. It measures only when it is asked, and reads the oldest messages only if their ages are wanted.
 //!
 //! A group has a lag in every partition of its [streams](GroupView::streams). Without a position, all messages of the
 //! partition count.
@@ -19,10 +19,11 @@ use liftbridge_types::{BrokerId, Offset, PartitionId, StreamId};
 use tokio::time::timeout;
 
 use crate::broker::AdminCalls;
-use crate::histories::{EndHistories, MeasuredLags};
+use crate::histories::{EndHistories, MeasuredLags, ReaderCounts};
 use crate::peers::calls::{AskGroupStreams, OldestTimes, ReadPosition};
 use crate::read::KeptPositions;
 use crate::reports::{CommittedOffsets, GroupLag, GroupStream, KafkaGroupSize};
+use crate::samples::{Reader, Reading};
 use crate::streams::{CURSORS, LocalStream};
 
 /// For this long a measurement is used again.
@@ -137,6 +138,29 @@ impl AdminCalls<'_> {
         });
         *self.node.histories.lags.lock() = Arc::new(MeasuredLags { lags: lags.collect(), kafka_groups, is_partial });
         histories.measured_at = Some(now);
+    }
+
+    /// The lags and the positions of the groups that are kept here, for the history.
+    pub(super) async fn count_groups(self) -> BTreeMap<Reading, ReaderCounts> {
+        let mut counts = BTreeMap::<_, ReaderCounts>::new();
+        // Reading the positions would undo an operator's pause.
+        let cursors = self.broker.agreed(CURSORS.name);
+        if cursors.is_some_and(|stream| stream.partitions.iter().any(|partition| partition.paused)) {
+            return counts;
+        }
+        let Found { positions, is_partial, .. } = self.find_positions().await;
+        let logs = BTreeMap::from_iter(self.node.ask_committed(positions.iter().map(Position::key).collect()).await);
+        // One server has all positions of a Kafka group, but those of the other groups are spread.
+        let lacks_spread_positions = is_partial || !self.has_coordinators_of_positions();
+        let cut_group = positions.get(POSITIONS_MAX - 1).map(|last| &last.group);
+        for position @ Position { group, is_kafka, stream, partition, next } in &positions {
+            let is_whole = (*is_kafka || !lacks_spread_positions) && cut_group != Some(group);
+            let log = logs.get(&position.key()).filter(|_| is_whole);
+            let lag = log.and_then(|log| self.node.lag(stream.name.as_str(), *partition, log, *next));
+            let reading = Reading { stream: stream.id, reader: Reader::group(group, *is_kafka) };
+            counts.entry(reading).or_default().add(lag, next.map(Offset::get));
+        }
+        counts
     }
 
     /// The streams in which this server keeps positions of Liftbridge's own groups.

@@ -1,13 +1,12 @@
 //! Makes this server's report, and collects those of all servers.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use liftbridge_auth::Authorized;
 use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::FEATURE_LEVEL;
-use liftbridge_partition::TrafficCounts;
 use liftbridge_types::{BrokerId, StreamId};
 
 use crate::admin::administration::{StorageTroubles, TroubledPage};
@@ -16,8 +15,8 @@ use crate::node::Node;
 use crate::peers::PeerError;
 use crate::peers::calls::{AskCommitted, AskReport};
 use crate::reports::{
-    CommittedOffsets, ConfigTroubles, GroupLag, PartitionUse, RATE_INTERVAL, RELEASE, ReportTopic, ServerReport,
-    ShownSetting, StreamDetails, StreamUse,
+    CommittedOffsets, ConfigTroubles, GroupLag, PartitionUse, RELEASE, ReportTopic, ServerReport, ShownSetting,
+    StreamDetails, StreamUse,
 };
 use crate::streams::LocalStream;
 
@@ -29,10 +28,10 @@ pub type Reported = Result<Option<Box<ServerReport>>, PeerError>;
 
 impl AdminCalls<'_> {
     /// The report of each registered server, by id. A server that the cluster does not hear from is asked only for
-    /// its state, because it leads nothing. The caller must leave out what its client may not see.
+    /// its state and its clients, because it leads nothing. The caller must leave out what its client may not see.
     #[boxed]
     pub async fn survey(self, _request: &Authorized<()>, topic: ReportTopic) -> Vec<(BrokerId, Reported)> {
-        let (member, asks_all) = (&self.node.member, topic == ReportTopic::Server);
+        let (member, asks_all) = (&self.node.member, matches!(topic, ReportTopic::Server | ReportTopic::Clients(_)));
         let ids: Vec<BrokerId> = {
             let state = member.metadata.state();
             let asked = state.brokers().iter().filter(|(id, broker)| asks_all || !broker.fenced || **id == member.id);
@@ -53,26 +52,6 @@ impl AdminCalls<'_> {
         self.node.config_troubles.get_or_init(|| Box::new(check));
     }
 
-    /// Measures the rates of traffic until the broker is gone. Without this, reports have none.
-    pub fn measure_rates(self) -> impl Future<Output = ()> + use<> {
-        let node: Weak<Node> = Arc::downgrade(self.node);
-        async move {
-            loop {
-                tokio::time::sleep(RATE_INTERVAL).await;
-                let Some(node) = node.upgrade() else { return };
-                let (mut total, mut streams) = (node.replicas.host.metrics().traffic.former(), Vec::new());
-                for stream in node.replicas.streams.all() {
-                    let counts = traffic_of(&stream);
-                    total += counts;
-                    streams.push((stream.id, counts.messages_in));
-                }
-                node.histories.traffic.lock().note(node.replicas.clock.elapsed(), total, streams);
-            }
-        }
-    }
-}
-
-impl AdminCalls<'_> {
     pub(crate) async fn report(self, AskReport { topic, index }: AskReport) -> ServerReport {
         let Node { member, replicas, histories, settings, .. } = &**self.node;
         let storage = self.node.storage_troubles(TroubledPage { skipped: 0, count_max: 0 }, |_| false);
@@ -96,6 +75,13 @@ impl AdminCalls<'_> {
         match topic {
             ReportTopic::Server => {}
             ReportTopic::Settings => report.settings = settings.get().map(|shown| shown()).unwrap_or_default(),
+            ReportTopic::Sample => report.sample = Some(self.sample().await),
+            ReportTopic::Clients(query) => report.clients = Some(self.clients_here(&query)),
+            ReportTopic::Attention => {
+                let (attention, ()) = tokio::join!(self.attention_here(), self.measure_group_lags());
+                report.attention = Some(attention);
+                self.add_all_lags(&mut report);
+            }
             ReportTopic::Sizes => report.sizes = self.led_sizes(),
             ReportTopic::Moves => {
                 report.sizes = self.moving_sizes();
@@ -197,10 +183,4 @@ impl AdminCalls<'_> {
             .chain(of_archive)
             .collect()
     }
-}
-
-fn traffic_of(stream: &LocalStream) -> TrafficCounts {
-    let mut counts = TrafficCounts::default();
-    stream.present_and_former_replicas().for_each(|replica| counts += replica.traffic().read());
-    counts
 }

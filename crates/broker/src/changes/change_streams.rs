@@ -9,7 +9,7 @@ use liftbridge_commitlog::InvalidMasterKey;
 use liftbridge_metadata_raft as metadata;
 use liftbridge_metadata_raft::{Command, PARTITIONS_PER_STREAM_MAX, Rejection, ReplicaCount};
 use liftbridge_partition::MetadataUnavailable;
-use liftbridge_types::{BrokerId, PartitionId, SettingOverrides, StreamName, StreamSetting};
+use liftbridge_types::{BrokerId, KeyHash, PartitionId, SettingOverrides, StreamName, StreamSetting};
 
 use crate::broker::StreamCalls;
 use crate::errors::{ChangeStreamError, CreateStreamError, MinimumAboveReplicas, NotAgreed};
@@ -37,6 +37,11 @@ impl StreamCalls<'_> {
             return Err(CreateStreamError::DiskFull { place });
         }
         self.note_rules(name.as_str(), &mut overrides, &[]);
+        // The stream keeps its hash, because its keys must stay in their partitions when the server's setting changes.
+        if self.node.key_hash != KeyHash::default() && overrides.topic_configs.get::<String>(KeyHash::CONFIG).is_none()
+        {
+            overrides.topic_configs.set(KeyHash::CONFIG, self.node.key_hash.name());
+        }
         let created = name.clone();
         let command = Command::CreateStream(metadata::CreateStream {
             name,

@@ -155,7 +155,7 @@ impl MqttCalls<'_> {
         Ok(())
     }
 
-    /// The partition for new messages of a topic. The topic chooses it, as a key does in every client.
+    /// The partition for new messages of a topic. The topic is their key.
     pub fn partition_of(self, streams: &TopicStreams, topic: &str) -> Option<PartitionKey> {
         let Destination { stream, partition } = self.destination_of(streams, topic)?;
         Some(PartitionKey { stream: stream.id, partition })
@@ -164,8 +164,7 @@ impl MqttCalls<'_> {
     fn destination_of(self, streams: &TopicStreams, topic: &str) -> Option<Destination> {
         let is_usable = |name: &str| !streams.is_for_sparkplug(name) || self.has_parts_level();
         let stream = streams.find(topic, |name| self.node.replicas.streams.get(name).filter(|_| is_usable(name)))?;
-        let partition_count = u32::try_from(stream.partitions.len()).ok()?;
-        let partition = PartitionId::new(crc32fast::hash(topic.as_bytes()).checked_rem(partition_count)?)?;
+        let partition = stream.partition_of_key(topic.as_bytes());
         Some(Destination { stream, partition })
     }
 

@@ -24,6 +24,7 @@ use liftbridge_transactions::{
 use liftbridge_types::{GroupId, LeaderEpoch, Offset, PartitionId, Sequence, StreamId, Timestamp};
 
 use crate::access_follower::AccessStatus;
+use crate::clients::CloseClient;
 use crate::reports::{CommittedRanges, GroupStream, ReportTopic, ServerReport};
 use crate::requests::{Fetch, FetchError, Fetched};
 pub use crate::rules::kept_copies::LeaderEpochEnd;
@@ -323,6 +324,7 @@ calls! {
     Unread(UnreadPartitions) -> (), |_| MOMENT;
     AccessStatus(AskAccessStatus) -> AccessStatus, |_| ACCESS_TIMEOUT;
     Report(AskReport) -> Option<Box<ServerReport>>, |_| SURVEY;
+    CloseClient(CloseClient) -> bool, |_| SURVEY;
     Committed(AskCommitted) -> Committed, |_| SURVEY;
     GroupStreams(AskGroupStreams) -> Vec<GroupStream>, |_| SURVEY;
     // The groups are loaded first, and then the offsets are committed.

@@ -33,7 +33,7 @@ impl QueueCalls<'_> {
 
     /// Whether another cluster does the work of a queue in one of the streams that it delivers. The reports in a mirror
     /// are always handled by its source.
-    pub(super) fn is_held(self, queue: &Queue, stream: &str) -> bool {
+    pub(crate) fn is_held(self, queue: &Queue, stream: &str) -> bool {
         if queue.settings().reports { self.is_mirror(stream) } else { self.has_moved(queue, stream) }
     }
 

@@ -1,6 +1,7 @@
 //! Lists, replays and discards the dead letters of a queue. A replay redelivers the originals in this queue only, so
 //! other queues and subscribers see nothing. Each call reads a bounded part of the dead letter stream.
 
+mod counting;
 mod redelivering;
 mod scanning;
 mod superseding;

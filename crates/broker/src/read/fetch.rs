@@ -51,6 +51,7 @@ impl ReadCalls<'_> {
             created_at: agreed.created_at,
             subject: agreed.subject.clone(),
             partition_count: u32::try_from(stream.partitions.len()).unwrap_or(u32::MAX),
+            key_hash: liftbridge_types::KeyHash::of(&agreed.overrides.topic_configs),
             readonly_partitions: (0..)
                 .zip(&stream.partitions)
                 .filter(|(_, it)| it.is_readonly())

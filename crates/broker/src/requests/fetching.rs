@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use liftbridge_commitlog::Record;
 use liftbridge_partition::{Isolation, StartPosition};
-use liftbridge_types::{LeaderEpoch, Offset, PartitionId, StreamId, StreamName, Subject, Timestamp};
+use liftbridge_types::{KeyHash, LeaderEpoch, Offset, PartitionId, StreamId, StreamName, Subject, Timestamp};
 use thiserror::Error;
 
 /// What a server needs to know of a stream to choose partitions for a client.
@@ -20,6 +20,8 @@ pub struct StreamOutline {
     pub subject: Subject,
     /// The number of its partitions.
     pub partition_count: u32,
+    /// How a key chooses its partition.
+    pub key_hash: KeyHash,
     /// Those of them that refuse publishes, ascending.
     pub readonly_partitions: Vec<u32>,
     /// Whether publishers can name the offset that they expect.
@@ -29,6 +31,11 @@ pub struct StreamOutline {
 }
 
 impl StreamOutline {
+    /// The partition of a key.
+    pub fn partition_of_key(&self, key: &[u8]) -> u32 {
+        self.key_hash.partition_of(key, self.partition_count).get()
+    }
+
     /// Whether this partition refuses publishes.
     pub fn is_readonly(&self, partition: u32) -> bool {
         self.readonly_partitions.binary_search(&partition).is_ok()

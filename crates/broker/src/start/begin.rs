@@ -23,14 +23,10 @@ use std::time::Duration;
 
 use crate::housekeeping;
 use liftbridge_boxed::boxed;
-use liftbridge_commitlog::{Journal, JournalContent, Volume};
 use liftbridge_metadata_raft::{
-    AgreedStreams, Applied, CLUSTER_LEVEL, DeletedStream, EncryptionAtRest, LogIndex, Metadata, MetadataOptions,
-    NoteJoinedError, Part, Ports, Presence, RaftStatus, Recovery, Stream, note_joined,
+    AgreedStreams, Applied, LogIndex, NoteJoinedError, Part, Presence, RaftStatus, Recovery, Stream, note_joined,
 };
-use liftbridge_partition::{
-    Clock, Missing, SharedFiles, SystemClock, clean_stop, has_threads, settle_side_by_side, spawn_blocking,
-};
+use liftbridge_partition::{Clock, Missing, SharedFiles, SystemClock, has_threads, spawn_blocking};
 use liftbridge_pool::ComputePool;
 use liftbridge_types::BrokerId;
 use tokio::runtime::Handle;
@@ -56,8 +52,9 @@ use crate::node::Node;
 use crate::own_streams::{own_subject, publish_activity, read_ahead, wait_for_own_stream};
 use crate::read::{make_cursors_stream, put_out_the_silent, tell_of_the_unread};
 use crate::start::feature_level::{allow_new_files_when_safe, tell_of_held_level};
-use crate::start::identity::{Identity, check_identity, identify};
+use crate::start::identity::{Identity, identify};
 use crate::start::join_cluster::{Membership, join_cluster};
+use crate::start::open_metadata::{Opened, open_metadata};
 use crate::start::registration::register;
 use crate::streams::{ACTIVITY, CURSORS, LateRelay, LocalReplicas, is_reserved};
 
@@ -69,16 +66,6 @@ const DECISIONS_WAITING_MAX: usize = 262_144;
 /// How long a new server waits for the other servers that its cluster is founded with. Those that run ask to join every
 /// second, and the cluster must also come up if one of them does not run.
 const FOUNDERS_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The opened metadata.
-struct Opened {
-    metadata: Metadata,
-    recovery: Recovery,
-    journal: Arc<Journal>,
-    /// Deleted streams whose files are still there.
-    unremoved: Vec<DeletedStream>,
-    missing: Missing,
-}
 
 /// The rest of a broker's start: registration with the cluster, and opening its partitions.
 #[must_use = "a broker that does not finish its start takes nothing in"]
@@ -184,7 +171,9 @@ pub(crate) async fn begin_node(
         late_relay: LateRelay::default(),
         settings: OnceLock::new(),
         config_troubles: OnceLock::new(),
-        histories: Histories::default(),
+        histories: Histories::new(config.history_bytes_max),
+        key_hash: config.key_hash,
+        clients: OnceLock::new(),
         served_links: Default::default(),
         compacted_archives: Default::default(),
         shared_tables,
@@ -316,70 +305,6 @@ fn say_that_it_has_joined(node: &Node, founds: bool) {
         tracing::warn!(%id, cluster, streams, "`clustering.join` is ignored: the data directory holds a cluster of this server alone. To join another \
              one, start it with an empty data directory; what is in this one stays behind");
     }
-}
-
-/// Steps 2 and 3. Blocks on file I/O.
-fn open_metadata(
-    config: &BrokerConfig,
-    identity: &Identity,
-    deliver: impl Fn(Applied) + Send + 'static,
-    stand: watch::Sender<RaftStatus>,
-) -> Result<Opened, StartError> {
-    let volume = &*config.volume;
-    let options = MetadataOptions {
-        snapshot_threshold: config.snapshot_threshold,
-        snapshot_retain: config.snapshot_retain,
-        new_feature_level: config.cluster.feature_level_offered(CLUSTER_LEVEL),
-        may_found: !identity.had_streams,
-        session_timeout: config.cluster.session_timeout(),
-        voters: config.cluster.voter_settings(),
-        unclean_elections: config.cluster.unclean_elections,
-        seed: rand::random(),
-        at_rest: EncryptionAtRest { keys: config.keys.clone(), encrypts: config.stream_defaults.encryption },
-        ..MetadataOptions::new(format!("{:032x}", rand::random::<u128>()))
-    };
-    let peers = Arc::clone(&config.cluster.peers);
-    let ports = Ports {
-        deliver: Box::new(deliver),
-        send: Box::new(move |to, message| peers.send_metadata(to, message.into())),
-        stand: Box::new(move |raft_status| drop(stand.send_replace(raft_status.clone()))),
-    };
-    let open = if has_threads() { Metadata::open } else { Metadata::open_without_thread };
-    let (metadata, recovery) = open(volume, &options, ports).map_err(|error| match error.is_lasting() {
-        true => StartError::Unreadable { reason: error.to_string() },
-        false => StartError::Metadata { reason: error.to_string() },
-    })?;
-    check_identity(&metadata, identity, recovery.raft_id)?;
-    identity.write_down(volume)?;
-    let missing =
-        clean_stop::begin(volume, config.stream_defaults.sync, config.boot_id.as_deref()).map_err(unusable)?;
-    if let Some(warning) = missing.warning() {
-        tracing::warn!("{warning}");
-    }
-    // The doubt has to be on the disk first, because opening the journal removes its files.
-    let missing =
-        if report_journal_damage(volume)? { clean_stop::doubt_all_streams(volume).map_err(unusable)? } else { missing };
-    let journal = Journal::open_with_threads(Arc::clone(&config.volume), config.syncs.journal, settle_side_by_side)
-        .map_err(|error| StartError::Storage { reason: error.to_string() })?;
-    if let Err(error) = directories::remove_leftovers(volume) {
-        tracing::warn!(%error, "could not remove files left by interrupted deletions; the next start tries again");
-    }
-    let unremoved = directories::remove_streams(volume, recovery.deleted.clone());
-    if unremoved.is_empty() {
-        metadata.carried_out(recovery.index);
-    }
-    Ok(Opened { metadata, recovery, journal, unremoved, missing })
-}
-
-/// Logs the damaged files of the journal. Returns whether there are any.
-fn report_journal_damage(volume: &dyn Volume) -> Result<bool, StartError> {
-    let files =
-        JournalContent::damaged_files(volume).map_err(|error| StartError::Storage { reason: error.to_string() })?;
-    for file in &files {
-        tracing::error!(%file, "the journal is damaged: if the machine has crashed, acknowledged messages of any stream may \
-            be missing here. Replicas on other servers may have them. Check the disk");
-    }
-    Ok(!files.is_empty())
 }
 
 /// Opens the links: the other servers can call this one, and this one can call those that it knows.

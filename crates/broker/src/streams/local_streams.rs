@@ -314,6 +314,12 @@ pub(crate) struct LocalStream {
 }
 
 impl LocalStream {
+    /// The partition of a key, by the stream's hash.
+    pub(crate) fn partition_of_key(&self, key: &[u8]) -> PartitionId {
+        let count = u32::try_from(self.partitions.len()).unwrap_or(u32::MAX);
+        liftbridge_types::KeyHash::of(&self.settings.topic_configs).partition_of(key, count)
+    }
+
     /// The partition with this number.
     pub(crate) fn partition(&self, id: PartitionId) -> Option<&Arc<LocalPartition>> {
         usize::try_from(id.get()).ok().and_then(|position| self.partitions.get(position))

@@ -1,6 +1,7 @@
 //! `cluster`: shows the members and the health of a cluster, and moves partitions when servers join or leave it.
 
 mod access;
+mod attention;
 mod balancing;
 mod drain;
 mod health;
@@ -45,6 +46,10 @@ pub(crate) enum ClusterCommand {
     ///   3 no broker could be reached
     #[command(verbatim_doc_comment)]
     Health(troubled::TroubledArguments),
+    /// List what needs attention: groups and queues that are behind, dead letters, links, disks and more.
+    ///
+    /// This is the list of the console's first page. It has only what you may see.
+    Attention,
     /// Move all replicas off a server and assign it no new ones. Use this before removing it.
     #[command(arg = optional_yes())]
     Drain(drain::DrainArguments),
@@ -73,6 +78,7 @@ pub(crate) async fn run(command: &ClusterCommand, client: &Client, output: &mut 
         ClusterCommand::Status(arguments) => status::run(arguments, client, output).await,
         ClusterCommand::Members => members::run(client, output).await,
         ClusterCommand::Health(arguments) => health::run(arguments, client, output).await,
+        ClusterCommand::Attention => attention::run(client, output).await,
         ClusterCommand::Drain(arguments) => drain::run(arguments, client, output).await,
         ClusterCommand::Rebalance(arguments) => {
             replica_moves::run(ReplicaChange::Rebalance, arguments, client, output).await

@@ -1,16 +1,14 @@
 //! `mqtt`: lists the sessions of MQTT's clients, and ends them.
 
-use std::time::Duration;
-
 use clap::Subcommand;
 use liftbridge_client::{Client, MqttSession};
-use liftbridge_types::duration_text;
 use serde::Serialize;
 use serde_json::json;
 
 use crate::confirmation::TerminalConfirmationArguments;
 use crate::failure::Failure;
 use crate::output::{Output, printable, table};
+use crate::values::rough_time;
 
 const COLUMNS: [&str; 7] = ["CLIENT", "USER", "SERVER", "FILTERS", "LAG", "MISSED", "EXPIRES IN"];
 
@@ -116,10 +114,4 @@ impl SessionView {
             or_dash(self.expires_in_seconds.map(rough_time)),
         ]
     }
-}
-
-/// Rounds down to hours or minutes, where that loses little.
-fn rough_time(seconds: u64) -> String {
-    let unit = [3600, 60].into_iter().find(|unit| seconds >= 3 * unit).unwrap_or(1);
-    duration_text(Duration::from_secs(seconds - seconds % unit))
 }

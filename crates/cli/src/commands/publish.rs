@@ -5,6 +5,7 @@ mod csv_arguments;
 pub(crate) mod delivery;
 mod indented_json;
 mod input;
+mod key_check;
 mod schema_encoding;
 mod transaction;
 mod unacknowledged;
@@ -24,6 +25,7 @@ use crate::commands::partitions;
 use crate::commands::publish::csv_arguments::CsvArguments;
 use crate::commands::publish::delivery::Delivery;
 use crate::commands::publish::input::{Input, Source};
+use crate::commands::publish::key_check::KeyCheck;
 use crate::commands::publish::schema_encoding::{SchemaArguments, SchemaEncoding};
 use crate::commands::publish::unacknowledged::Unacknowledged;
 use crate::failure::Failure;
@@ -77,7 +79,7 @@ pub(crate) struct PublishArguments {
     /// Publish to this partition.
     #[arg(long, value_parser = values::partition, value_name = "NUMBER")]
     partition: Option<PartitionId>,
-    /// Publish to the partition that belongs to the key. The default for messages with a key.
+    /// Publish to the partition of the key, by the stream's `key-hash`. The default for messages with a key.
     #[arg(long)]
     by_key: bool,
     /// Publish to one partition after the other. The default for messages without a key and without an id.
@@ -128,7 +130,7 @@ pub(crate) async fn run(
     if arguments.has_ids() {
         delivery.count_duplicates();
     }
-    let stopped = arguments.publish_all(&mut input, &mut delivery).await;
+    let stopped = arguments.publish_all(&client, &mut input, &mut delivery).await;
     let delivered = delivery.finish(stopped, output).await;
     if arguments.csv.id_column.is_some() && delivered.is_ok() {
         warn_of_short_window(&client, &arguments.stream).await;
@@ -191,9 +193,13 @@ pub(crate) fn usage(program: &str) -> String {
 }
 
 impl PublishArguments {
-    async fn publish_all(&self, input: &mut Input, delivery: &mut Delivery) -> Result<(), Failure> {
+    async fn publish_all(&self, client: &Client, input: &mut Input, delivery: &mut Delivery) -> Result<(), Failure> {
         let turns = RoundRobin::new();
+        let mut key_check = KeyCheck::new(client, &self.stream);
         while let Some(FileMessage { message, line, .. }) = input.next().await? {
+            if self.hashes_key_of(&message) {
+                key_check.run_once().await;
+            }
             let value_bytes = message.value.len();
             if !delivery.send_line(self.message_from(message, &turns), value_bytes, line).await? {
                 break;
@@ -207,17 +213,20 @@ impl PublishArguments {
         self.csv.id_column.is_some() || message_id(headers) != Ok(None)
     }
 
+    fn hashes_key_of(&self, entry: &Message) -> bool {
+        self.partition.is_none() && !self.round_robin && (entry.key.is_some() || self.key.is_some())
+    }
+
     fn message_from(&self, entry: Message, turns: &RoundRobin) -> Outgoing {
-        let key = entry.key.or_else(|| self.key.clone().map(Into::into));
         let partitioner = match self.partition {
             Some(partition) => Partitioner::Fixed(partition),
-            None if self.by_key || (key.is_some() && !self.round_robin) => Partitioner::ByKey,
+            None if self.by_key || self.hashes_key_of(&entry) => Partitioner::ByKey,
             // Each partition has its own ids, so a message must go to the same one each time.
             None if self.has_ids() && !self.round_robin => Partitioner::ById,
             None => Partitioner::RoundRobin(turns.clone()),
         };
         let mut message = Outgoing::new(entry.value).partitioner(partitioner);
-        if let Some(key) = key {
+        if let Some(key) = entry.key.or_else(|| self.key.clone().map(Into::into)) {
             message = message.key(key);
         }
         if self.at_least_once {

@@ -216,6 +216,8 @@ impl Connections {
         let invalid = || ConnectError::InvalidAddress { address: address.to_string() };
         let uri = |scheme: &str| format!("{scheme}://{address}").parse::<Uri>().map_err(|_| invalid());
         let endpoint = Endpoint::from(uri("http")?)
+            .user_agent(concat!("liftbridge-client/", env!("CARGO_PKG_VERSION")))
+            .map_err(|_| invalid())?
             .connect_timeout(self.limits.connect_timeout)
             .max_frame_size(FRAME_BYTES_MAX)
             .initial_stream_window_size(self.stream_window_bytes)

@@ -8,7 +8,7 @@ use liftbridge_types::PartitionId;
 use parking_lot::RwLock;
 use tokio::time::Instant;
 
-use crate::cluster::{Address, BrokerInfo, ClusterMetadata, PartitionInfo, Reach, StreamInfo};
+use crate::cluster::{Address, BrokerInfo, KnownStream, MetadataAnswer, PartitionInfo, Reach, StreamInfo};
 use crate::error::{PartitionName, RouteError};
 
 /// How many streams are remembered. At this number the client forgets all of them and has to ask again.
@@ -34,7 +34,7 @@ struct Known {
     /// cut off from the others, this client may still reach them.
     former_brokers: BTreeMap<String, Address>,
     /// Each with the time when the client last asked for it.
-    streams: HashMap<String, (Arc<StreamInfo>, Instant)>,
+    streams: HashMap<String, (Arc<KnownStream>, Instant)>,
 }
 
 impl Known {
@@ -64,7 +64,8 @@ impl MetadataCache {
 
     /// Stores the answer to a question about the streams `asked`. Streams that are missing in the answer do not
     /// exist. `source` is the broker that answered.
-    pub(crate) fn update(&self, metadata: &ClusterMetadata, asked: &[String], source: &Address) {
+    pub(crate) fn update(&self, answer: &MetadataAnswer, asked: &[String], source: &Address) {
+        let metadata = &answer.metadata;
         let address = |broker: &BrokerInfo| match self.local.get() {
             Some((id, socket)) if *id == broker.id => socket.clone(),
             _ => Address::new(&broker.host, broker.port).or_host_of(source),
@@ -80,8 +81,8 @@ impl MetadataCache {
         if known.streams.len() + metadata.streams.len() > STREAMS_MAX {
             known.streams.clear();
         }
-        for stream in metadata.streams.iter().take(STREAMS_MAX) {
-            known.streams.insert(stream.name.clone(), (Arc::new(stream.clone()), Instant::now()));
+        for stream in answer.streams().take(STREAMS_MAX) {
+            known.streams.insert(stream.name.clone(), (stream, Instant::now()));
         }
     }
 
@@ -96,7 +97,7 @@ impl MetadataCache {
     }
 
     /// What the client remembers of a stream; `None` when it remembers nothing.
-    pub(crate) fn stream(&self, name: &str) -> Option<Arc<StreamInfo>> {
+    pub(crate) fn stream(&self, name: &str) -> Option<Arc<KnownStream>> {
         self.known.read().streams.get(name).map(|(stream, _)| Arc::clone(stream))
     }
 
@@ -184,8 +185,9 @@ impl MetadataCache {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::ClusterMetadata;
 
-    fn listed(ids: &[&str]) -> ClusterMetadata {
+    fn listed(ids: &[&str]) -> MetadataAnswer {
         let broker = |id: &&str| BrokerInfo {
             id: id.to_string(),
             host: format!("host-{id}"),
@@ -193,7 +195,8 @@ mod tests {
             partition_count: 0,
             leader_count: 0,
         };
-        ClusterMetadata { brokers: ids.iter().map(broker).collect(), streams: Vec::new() }
+        let metadata = ClusterMetadata { brokers: ids.iter().map(broker).collect(), streams: Vec::new() };
+        MetadataAnswer { metadata, ..MetadataAnswer::default() }
     }
 
     #[test]

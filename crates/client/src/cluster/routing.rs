@@ -17,9 +17,9 @@ use tracing::debug;
 use self::lost_cluster::{Demand, LostBrokers};
 use super::shared_refreshes::SharedRefreshes;
 use crate::cluster::{
-    Address, ApiClient, BatchSupport, ClusterMetadata, Connections, MetadataCache, Reach, Service, StreamInfo,
+    Address, ApiClient, BatchSupport, ClusterMetadata, Connections, KnownStream, MetadataAnswer, MetadataCache, Reach,
+    Service,
 };
-use crate::convert;
 use crate::error::{CallError, RouteError};
 use crate::limits::Limits;
 use crate::retry::RetryFor;
@@ -51,7 +51,7 @@ pub(crate) enum Read {
 pub(crate) struct Router {
     connections: Connections,
     cache: MetadataCache,
-    refreshes: SharedRefreshes<Result<Option<Arc<StreamInfo>>, CallError>>,
+    refreshes: SharedRefreshes<Result<Option<Arc<KnownStream>>, CallError>>,
     batch_support: BatchSupport,
     limits: Limits,
     /// The position in the list of addresses of the broker that answered last.
@@ -352,13 +352,17 @@ impl Router {
 
     /// Asks for `streams` (an empty list means all) and remembers the answer.
     pub(crate) async fn fetch_metadata(&self, streams: Vec<String>) -> Result<ClusterMetadata, CallError> {
+        Ok(self.ask_about(streams).await?.metadata)
+    }
+
+    async fn ask_about(&self, streams: Vec<String>) -> Result<MetadataAnswer, CallError> {
         let request = wire::FetchMetadataRequest { streams: streams.clone(), groups: Vec::new() };
         let (response, source) = self
             .call_any(request, |mut client: ApiClient, request| async move { client.fetch_metadata(request).await })
             .await?;
-        let metadata = convert::cluster_metadata(response);
-        self.cache.update(&metadata, &streams, &source);
-        Ok(metadata)
+        let answer = MetadataAnswer::of(response);
+        self.cache.update(&answer, &streams, &source);
+        Ok(answer)
     }
 
     /// The coordinator of a consumer group and its epoch; `None` when there is no such group. The request also names
@@ -374,7 +378,7 @@ impl Router {
             .call_any(request, |mut client: ApiClient, request| async move { client.fetch_metadata(request).await })
             .await?;
         let told = response.group_metadata.pop();
-        self.cache.update(&convert::cluster_metadata(response), &asked, &source);
+        self.cache.update(&MetadataAnswer::of(response), &asked, &source);
         Ok(told.filter(|told| told.error() == wire::consumer_group_metadata::Error::Ok))
     }
 
@@ -382,17 +386,17 @@ impl Router {
     ///
     /// The result comes from the answer, not from the cache. Another task may empty the cache at any moment, and then
     /// the stream would seem not to exist.
-    pub(crate) async fn refresh(self: &Arc<Self>, name: &str) -> Result<Option<Arc<StreamInfo>>, CallError> {
+    pub(crate) async fn refresh(self: &Arc<Self>, name: &str) -> Result<Option<Arc<KnownStream>>, CallError> {
         let (router, wanted) = (Arc::clone(self), name.to_owned());
         let request = async move {
-            let metadata = router.fetch_metadata(vec![wanted.clone()]).await?;
-            Ok(metadata.streams.into_iter().find(|stream| stream.name == wanted).map(Arc::new))
+            let answer = router.ask_about(vec![wanted.clone()]).await?;
+            Ok(answer.streams().find(|stream| stream.name == wanted))
         };
         self.refreshes.answer(name, Box::pin(request)).await
     }
 
     /// A stream as the client remembers it, or else as a broker describes it; `None` when it does not exist.
-    pub(crate) async fn stream(self: &Arc<Self>, name: &str) -> Result<Option<Arc<StreamInfo>>, CallError> {
+    pub(crate) async fn stream(self: &Arc<Self>, name: &str) -> Result<Option<Arc<KnownStream>>, CallError> {
         match self.cache.stream(name) {
             Some(stream) => Ok(Some(stream)),
             // Boxed, because this future takes kilobytes, which a publisher would copy for each message.
@@ -406,7 +410,7 @@ impl Router {
     pub(crate) async fn stream_of_any_broker(
         self: &Arc<Self>,
         name: &str,
-    ) -> Result<Option<Arc<StreamInfo>>, CallError> {
+    ) -> Result<Option<Arc<KnownStream>>, CallError> {
         if self.cache.is_due(name, PARTITIONS_AGE_MAX) {
             let _ = Box::pin(tokio::time::timeout(CALL_TIMEOUT, self.refresh(name))).await;
         }

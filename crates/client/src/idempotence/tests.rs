@@ -281,7 +281,8 @@ async fn only_a_duplicate_by_id_is_refused_on_request() {
 #[tokio::test]
 async fn an_id_chooses_the_partition_as_a_key_does() {
     let message = Outgoing::new("a").key("blah").id("foobarbazqux");
-    assert_eq!([message.clone().by_key(), message.by_id()].map(|it| it.partition_among(2).get()), [0, 1]);
+    let stream = crate::publish::Partitioning { count: 2, ..Default::default() };
+    assert_eq!([message.clone().by_key(), message.by_id()].map(|it| it.partition_in(stream).get()), [0, 1]);
 }
 
 #[tokio::test]

@@ -123,6 +123,6 @@ impl StreamProducerBuilder {
         let found = found.ok_or_else(|| PublishError::no_stream(&stream))?;
         let shared = Shared::new(router, options);
         let lines = found.partitions.iter().map(|partition| Line::new(&shared, &stream, partition.id)).collect();
-        Ok(StreamProducer::new(lines, shared))
+        Ok(StreamProducer::new(lines, found.key_hash, shared))
     }
 }

@@ -38,8 +38,7 @@ impl TransactionLines {
         self.shared.memory.has_room().await;
         self.check()?;
         let found = self.shared.router.stream_of_any_broker(stream).await.map_err(PublishError::unsent)?;
-        let count = found.ok_or_else(|| PublishError::no_stream(stream))?.partitions.len();
-        let partition = message.partition_among(u32::try_from(count).unwrap_or(u32::MAX));
+        let partition = message.partition_in(found.ok_or_else(|| PublishError::no_stream(stream))?.partitioning());
         let lines = match self.lines.get_mut(stream) {
             Some(lines) => lines,
             None => self.lines.entry(stream.to_owned()).or_default(),

@@ -81,8 +81,8 @@ async fn common_partition(
     messages: &[Outgoing],
 ) -> Result<PartitionId, PublishError> {
     let known = router.stream_of_any_broker(stream).await.map_err(PublishError::unsent)?;
-    let count = known.ok_or_else(|| PublishError::no_stream(stream))?.partitions.len();
-    let partition_of = |message: &Outgoing| message.partition_among(u32::try_from(count).unwrap_or(u32::MAX));
+    let partitioning = known.ok_or_else(|| PublishError::no_stream(stream))?.partitioning();
+    let partition_of = |message: &Outgoing| message.partition_in(partitioning);
     let partition = messages.first().map(partition_of).unwrap_or_default();
     // A batch takes one turn.
     let chooses = |message: &&Outgoing| {

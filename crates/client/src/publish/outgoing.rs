@@ -9,7 +9,7 @@ use liftbridge_types::{
     TIME_TO_LIVE_HEADER, TimeText, Timestamp, duration_text, message_id,
 };
 
-use crate::publish::{Partitioner, RoundRobin};
+use crate::publish::{Partitioner, Partitioning, RoundRobin};
 
 /// A message to publish. Without a choice of partition it goes to partition 0, even if it has a key.
 /// [`Outgoing::by_key`] distributes messages by their keys. By default the partition's leader acknowledges it.
@@ -107,12 +107,12 @@ impl Outgoing {
         self.partitioner(Partitioner::Fixed(partition))
     }
 
-    /// Sends it to the partition of its key, which is the same for every client.
+    /// Sends it to the partition of its key, by the stream's [`KeyHash`](crate::KeyHash).
     pub fn by_key(self) -> Self {
         self.partitioner(Partitioner::ByKey)
     }
 
-    /// Sends it to the partition of its [id](Self::id), by the same rule as for keys.
+    /// Sends it to the partition of its [id](Self::id).
     pub fn by_id(self) -> Self {
         self.partitioner(Partitioner::ById)
     }
@@ -149,11 +149,11 @@ impl Outgoing {
         self
     }
 
-    /// Its partition, if the stream has `count` partitions.
-    pub(crate) fn partition_among(&self, count: u32) -> PartitionId {
+    /// Its partition in such a stream.
+    pub(crate) fn partition_in(&self, stream: Partitioning) -> PartitionId {
         let Some(partitioner) = &self.partitioner else { return PartitionId::default() };
         let key = if matches!(partitioner, Partitioner::ById) { id_in(&self.headers) } else { self.key.as_deref() };
-        partitioner.choose(key.unwrap_or_default(), count)
+        partitioner.choose(key.unwrap_or_default(), stream)
     }
 
     /// Its size in bytes, as the window counts it.

@@ -1,18 +1,18 @@
-//! How the partition of a message is chosen. For keys, all Liftbridge clients use the same rule.
+//! How the partition of a message is chosen.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use liftbridge_types::PartitionId;
+use liftbridge_types::{KeyHash, PartitionId};
 
 /// How the partition of a message is chosen.
 #[derive(Clone, Debug)]
 pub enum Partitioner {
     /// Always this partition.
     Fixed(PartitionId),
-    /// The partition of the message's key, see [`partition_of_key`].
+    /// The partition of the message's key, by the stream's [`KeyHash`].
     ByKey,
-    /// The partition that the message's id would have as a key. A message without an id counts as one without a key.
+    /// The partition of the message's id, by [`partition_of_key`]. A message without an id counts as one without a key.
     ById,
     /// All partitions in turn.
     RoundRobin(RoundRobin),
@@ -24,12 +24,21 @@ impl Default for Partitioner {
     }
 }
 
+/// What a [`Partitioner`] needs to know of a stream.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Partitioning {
+    pub(crate) count: u32,
+    pub(crate) key_hash: KeyHash,
+}
+
 impl Partitioner {
-    /// Chooses among `count` partitions for a message with this key or id.
-    pub(crate) fn choose(&self, key: &[u8], count: u32) -> PartitionId {
+    /// Chooses the partition for a message with this key or id.
+    pub(crate) fn choose(&self, key: &[u8], Partitioning { count, key_hash }: Partitioning) -> PartitionId {
         match self {
             Self::Fixed(partition) => *partition,
-            Self::ByKey | Self::ById => partition_of_key(key, count),
+            Self::ByKey => key_hash.partition_of(key, count),
+            // A repeated message must find its id, even if the stream's hash has changed meanwhile.
+            Self::ById => partition_of_key(key, count),
             Self::RoundRobin(turns) => turns.next(count),
         }
     }
@@ -46,23 +55,19 @@ impl RoundRobin {
     }
 
     fn next(&self, count: u32) -> PartitionId {
-        nth(self.0.fetch_add(1, Ordering::Relaxed), count)
+        let turn = self.0.fetch_add(1, Ordering::Relaxed);
+        PartitionId::new(turn.checked_rem(count).unwrap_or(0)).unwrap_or_default()
     }
 }
 
-/// The partition of a key: its CRC-32 (IEEE) modulo the number of partitions, as in every Liftbridge client.
+/// The partition of a key by the default hash: its CRC-32 (IEEE) modulo the number of partitions.
+/// [`KeyHash::partition_of`] has the other one.
 pub fn partition_of_key(key: &[u8], count: u32) -> PartitionId {
-    nth(crc32fast::hash(key), count)
-}
-
-fn nth(number: u32, count: u32) -> PartitionId {
-    PartitionId::new(number.checked_rem(count).unwrap_or(0)).unwrap_or_default()
+    KeyHash::Crc32.partition_of(key, count)
 }
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
-
     use super::*;
 
     #[test]
@@ -80,10 +85,10 @@ mod tests {
         assert_eq!(taken, [0, 1, 2, 0, 1]);
     }
 
-    proptest! {
-        #[test]
-        fn every_choice_is_a_partition_of_the_stream(key: Vec<u8>, count in 1..i32::MAX.unsigned_abs()) {
-            prop_assert!(partition_of_key(&key, count).get() < count);
-        }
+    #[test]
+    fn keys_follow_the_hash_of_the_stream_and_ids_do_not() {
+        let stream = Partitioning { count: 1000, key_hash: KeyHash::Murmur2 };
+        assert_eq!(Partitioner::ByKey.choose(b"foobar", stream), KeyHash::Murmur2.partition_of(b"foobar", 1000));
+        assert_eq!(Partitioner::ById.choose(b"foobar", stream), KeyHash::Crc32.partition_of(b"foobar", 1000));
     }
 }

@@ -20,7 +20,7 @@ use crate::publish::batch_lane::{BatchLane, Destination, LaneEnd, suits_batches}
 use crate::publish::publish_stream::{PublishStream, Unsent};
 use crate::publish::route::Route;
 use crate::publish::window::Window;
-use crate::publish::{AckFuture, Outgoing, Partitioner};
+use crate::publish::{AckFuture, Outgoing, Partitioner, Partitioning};
 
 /// How many partitions are remembered. At this number the client forgets those without an outstanding message.
 const ROUTES_MAX: usize = 10_000;
@@ -185,10 +185,10 @@ impl Publisher {
     /// the message into the wrong partition of a stream that is being created.
     async fn partition(&self, stream: &str, message: &Outgoing) -> Result<Option<PartitionId>, CallError> {
         if matches!(message.partitioner, None | Some(Partitioner::Fixed(_))) {
-            return Ok(Some(message.partition_among(0)));
+            return Ok(Some(message.partition_in(Partitioning::default())));
         }
         let Some(stream) = self.router.stream_of_any_broker(stream).await? else { return Ok(None) };
-        Ok(Some(message.partition_among(u32::try_from(stream.partitions.len()).unwrap_or(u32::MAX))))
+        Ok(Some(message.partition_in(stream.partitioning())))
     }
 
     /// The line that the partition is bound to, or else one to its leader. Gives an idempotent message its sequencer.

@@ -101,7 +101,7 @@ impl Client {
         Ok(self.set_check(Stream::Name(stream.to_owned()), changes).await?)
     }
 
-    async fn set_check(&self, stream: Stream, changes: CheckChanges) -> Result<SchemaSettings, CallError> {
+    pub(crate) async fn set_check(&self, stream: Stream, changes: CheckChanges) -> Result<SchemaSettings, CallError> {
         let request = v1::SetCheckRequest { stream: Some(stream), configs: changes.0 };
         let call = |mut it: SchemasClient, request| async move { it.set_check(request).await };
         let (checks, _) = self.router().call_any(request, call).await?;

@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use liftbridge_auth::{Action, Limit};
-use liftbridge_broker::{PauseStream, Publish, PublishError, PublishReply, SetMaintenance};
+use liftbridge_broker::{CloseClient, PauseStream, Publish, PublishError, PublishReply, SetMaintenance};
 use liftbridge_gate::Need;
 use liftbridge_types::{AckPolicy, Header, Message};
 use serde::Deserialize;
@@ -23,7 +23,7 @@ use crate::refusal::Refusal;
 const REQUEST_BYTES_MAX: usize = 64 * 1024;
 const ACK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A stream, a server or a backup, and the state that it should get.
+/// A stream, a server, a backup or a connection, and the state that it should get.
 #[derive(Deserialize)]
 struct Switch {
     name: String,
@@ -64,6 +64,9 @@ async fn switch(call: &Call<'_>, what: &str, Switch { name, on }: Switch) -> Res
             let pause = PauseStream { name, partitions: Vec::new(), resume_all: false };
             caller.change(pause, |it| broker.streams().pause_stream(it)).await?.map_err(failed)
         }
+        "close-client" => {
+            caller.change(CloseClient { id: name }, |it| broker.admin().close_client(it)).await?.map_err(failed)
+        }
         "maintenance" => {
             let set = SetMaintenance { server: name, is_on: on };
             caller.change(set, |it| broker.admin().set_maintenance(it)).await?.map_err(failed)
@@ -93,6 +96,8 @@ async fn publish(call: &Call<'_>, body: Body) -> Result<Value, Refusal> {
         message = Box::pin(encode_message(checker, broker.schemas().is_outside(), message)).await?;
     }
     let partition = written.partition.or_else(|| partition_of_key(&message, &stream)).unwrap_or_default();
+    let is_by_key = written.partition.is_none() && message.key.is_some();
+    let warning = if is_by_key { caller.key_warning(broker, name).await } else { None };
     let policy = if written.waits_for_all { AckPolicy::All } else { AckPolicy::Leader };
     caller.wait_for_turn(Limit::Produce, message.payload_bytes() as u64, Some(ACK_TIMEOUT)).await?;
     let publish = caller.admit(Publish::new(name.into(), partition.cast_signed(), message, policy))?;
@@ -112,5 +117,6 @@ async fn publish(call: &Call<'_>, body: Body) -> Result<Value, Refusal> {
         "offset": acked.offset.to_string(),
         "duplicate": acked.duplicate.is_some(),
         "milliseconds": milliseconds,
+        "warning": warning,
     }))
 }

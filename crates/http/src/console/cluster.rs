@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use liftbridge_auth::{Action, Resource};
 use liftbridge_broker::{
-    ClusterDescription, MemberDescription, MemberState, RATE_INTERVAL, ReportTopic, Reported, TrafficRates,
-    TroubledPage, TroubledPartition, WARNING_PREFIX,
+    ClusterDescription, ClusterHealth, MemberDescription, MemberState, RATE_INTERVAL, ReportTopic, Reported,
+    TrafficRates, TroubledPage, TroubledPartition,
 };
 use liftbridge_types::BrokerId;
 use serde_json::{Value, json};
@@ -28,53 +28,14 @@ async fn survey(call: &Call<'_>) -> Result<(ClusterDescription, Vec<(BrokerId, R
     ))
 }
 
-/// What keeps clients from working.
-fn outages(cluster: &ClusterDescription, reports: &[(BrokerId, Reported)]) -> Vec<String> {
-    let mut outages = Vec::new();
-    if cluster.controller.is_none() || cluster.is_cut_off {
-        outages.push("This server has no contact with a controller. Other servers may have one.".to_owned());
-        outages.extend(cluster.unreachable.iter().map(|id| format!("This server cannot reach server {id}.")));
-    }
-    let leaderless = cluster.counts.leaderless;
-    outages.extend((leaderless > 0).then(|| format!("Partitions without a leader: {leaderless}.")));
-    outages.extend(cluster.outages.iter().map(|outage| format!("Cluster: {outage}.")));
-    for (id, reported) in reports {
-        let of_server = reported.iter().flatten().flat_map(|report| &report.outages);
-        outages.extend(of_server.map(|outage| format!("Server {id}: {outage}.")));
-    }
-    outages
-}
-
 pub(super) async fn overview(call: &Call<'_>) -> Result<Value, Refusal> {
     let (cluster, reports) = survey(call).await?;
     let counts = cluster.counts;
-    let count = |count: usize, what| (count > 0).then(|| format!("Partitions {what}: {count}."));
-    let mut reasons = outages(&cluster, &reports);
-    let is_unavailable = !reasons.is_empty();
-    reasons.extend(count(counts.at_minimum, "at or below their minimum of in-sync replicas"));
-    reasons.extend(count(counts.under_replicated, "that lack in-sync replicas"));
-    reasons.extend(cluster.broken_links.iter().map(|link| format!("Cluster: {link}.")));
-    reasons.extend(call.broker.admin().placement_troubles().iter().map(|it| format!("Cluster: {}.", it.text)));
-    let mut warnings = Vec::new();
-    for (id, reported) in &reports {
-        if reported.is_err() {
-            reasons.push(format!("Server {id} does not answer."));
-        } else if cluster.members.iter().any(|member| member.id == *id && member.state == MemberState::Fenced) {
-            reasons.push(format!("Server {id} runs, but is cut off from the controller."));
-        }
-        for trouble in reported.iter().flatten().flat_map(|report| &report.troubles) {
-            match trouble.strip_prefix(WARNING_PREFIX) {
-                Some(warning) => warnings.push(format!("Server {id}: {warning}.")),
-                None => reasons.push(format!("Server {id}: {trouble}.")),
-            }
-        }
-    }
-    let health = if is_unavailable {
-        "unavailable"
-    } else if reasons.is_empty() {
-        "healthy"
-    } else {
-        "degraded"
+    let ClusterHealth { outages, faults, .. } = call.broker.admin().health_of(&cluster, &reports);
+    let health = match (outages.is_empty(), faults.is_empty()) {
+        (false, _) => "unavailable",
+        (true, false) => "degraded",
+        (true, true) => "healthy",
     };
     let answers = || reports.iter().filter_map(|(_, reported)| reported.as_ref().ok());
     let series = |of: fn(&TrafficRates) -> f64| summed(answers().flatten().map(|report| report.rates.iter().map(of)));
@@ -88,8 +49,6 @@ pub(super) async fn overview(call: &Call<'_>) -> Result<Value, Refusal> {
     };
     Ok(json!({
         "health": health,
-        "reasons": reasons,
-        "warnings": warnings,
         "servers": cluster.members.len(),
         "answering": answers().count(),
         "streams": counts.streams,

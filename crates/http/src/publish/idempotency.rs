@@ -4,10 +4,10 @@
 use axum::http::HeaderMap;
 use liftbridge_broker::StreamOutline;
 use liftbridge_types::{
-    DUPLICATE_HEADER, Header, MESSAGE_ID_HEADER, Message, NATS_MESSAGE_ID_HEADER, message_id, refuses_duplicate,
+    DUPLICATE_HEADER, Header, KeyHash, MESSAGE_ID_HEADER, Message, NATS_MESSAGE_ID_HEADER, message_id,
+    refuses_duplicate,
 };
 
-use super::routing::partition_of;
 use crate::parameters::header_text;
 use crate::refusal::Refusal;
 
@@ -59,7 +59,8 @@ impl Idempotency {
 
     /// The partition for rows without a key. It follows from the request's key, because ids count per partition.
     pub(super) fn partition(&self, stream: &StreamOutline) -> Option<u32> {
-        self.key.as_ref().map(|key| partition_of(key.as_bytes(), stream))
+        // A repeated request must find its ids, even if the stream's hash has changed meanwhile.
+        self.key.as_ref().map(|key| KeyHash::Crc32.partition_of(key.as_bytes(), stream.partition_count).get())
     }
 
     /// Gives a row its id, unless it has its own. `row` counts good and bad rows from 1.

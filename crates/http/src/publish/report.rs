@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use axum::http::HeaderValue;
 use axum::response::Response;
 use liftbridge_broker::{Acked, Duplicate};
-use liftbridge_ingest_formats::{BadRow, TypedColumn};
+use liftbridge_ingest_formats::{BadRow, Parser, TypedColumn};
+use liftbridge_types::Offset;
 use serde::{Serialize, Serializer};
 
 use super::idempotency::REPLAYED_HEADER;
@@ -80,6 +81,15 @@ impl BadRows {
 }
 
 impl Report {
+    /// Adds the names and types of the columns that the parser has found.
+    pub(super) fn describe_columns(&mut self, parser: &Parser) {
+        self.columns = parser.columns().map(<[String]>::to_vec);
+        if let Some(found) = parser.type_report() {
+            self.types = found.columns;
+            self.warnings = found.warnings;
+        }
+    }
+
     /// Notes the ack of a good row. `number` counts these rows from 0.
     pub(super) fn add(&mut self, number: usize, acked: &Acked, refuses_duplicates: bool) {
         let (partition, offset) = (acked.route.partition.get(), acked.offset.get());
@@ -103,6 +113,10 @@ impl Report {
             offsets.resize(offsets.len().max(number + 1), (0, 0));
             offsets[number] = (partition, offset);
         }
+    }
+
+    pub(super) fn first_offset_in(&self, partition: u32) -> Option<Offset> {
+        Some(Offset::new(self.partitions.as_ref()?.get(&partition)?.first))
     }
 
     /// The error for a sender that wants one if a row was stored before.

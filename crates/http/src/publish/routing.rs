@@ -1,5 +1,7 @@
 //! Chooses the partition of each row. A row is bad if the stream lacks its partition, or would refuse its delay.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use liftbridge_broker::{Broker, StreamOutline};
 use liftbridge_ingest_formats::{BadRow, Parser, Row};
 use liftbridge_listener::StoredContext;
@@ -16,6 +18,8 @@ pub(super) struct Routing<'a> {
     pub(super) named: Option<u32>,
     /// The partition of rows without a key. It is one for the whole request, so that a file stays in order.
     pub(super) keyless: u32,
+    /// Set once a key has chosen a partition.
+    pub(super) has_hashed: &'a AtomicBool,
     /// The request's trace context, and the most bytes of a message that gets it.
     pub(super) context: (&'a StoredContext, usize),
 }
@@ -35,7 +39,9 @@ impl Routing<'_> {
                 return Err(parser.refuse_last(error.to_string()));
             }
             self.context.0.add_to(&mut message, self.context.1);
-            let partition = self.named.or(partition).or_else(|| partition_of_key(&message, self.stream));
+            let partition = self.named.or(partition).or_else(|| {
+                partition_of_key(&message, self.stream).inspect(|_| self.has_hashed.store(true, Ordering::Relaxed))
+            });
             match (partition.unwrap_or(self.keyless), self.stream.partition_count) {
                 (partition, count) if partition < count => Ok((partition, message)),
                 (partition, count) => Err(parser.refuse_last(Refusal::no_partition(partition, count).error)),
@@ -53,11 +59,5 @@ impl Routing<'_> {
 
 /// The partition of a message with a key.
 pub(crate) fn partition_of_key(message: &Message, stream: &StreamOutline) -> Option<u32> {
-    message.key.as_ref().map(|key| partition_of(key, stream))
-}
-
-/// The partition of a key or an id: its CRC-32 modulo the number of partitions, as in every client.
-pub(super) fn partition_of(key: &[u8], stream: &StreamOutline) -> u32 {
-    let count = stream.partition_count;
-    if count == 1 { 0 } else { crc32fast::hash(key) % count }
+    message.key.as_ref().map(|key| stream.partition_of_key(key))
 }

@@ -126,13 +126,19 @@ async fn hand_over_all(client: &mut Client, request: Request, header: RequestHea
     let end = cost.end;
     let memory_bytes = partition_count * size_of::<SubmittedPartition>() + awaited.memory_bytes();
     let refusals = Arc::clone(&client.refusals);
+    let caller = client.caller.clone();
     let response = async move {
         if !wants_response {
             return close_if_refused(topics, awaited, end).await.map(|()| None);
         }
         let mut outcomes = awaited.wait(end).await;
         let responses =
-            topics.into_iter().map(|topic| topic.into_response(&mut outcomes, &mut refusals.lock())).collect();
+            Vec::from_iter(topics.into_iter().map(|topic| topic.into_response(&mut outcomes, &mut refusals.lock())));
+        let mut partitions = responses.iter().flat_map(|topic| &topic.partition_responses);
+        if let Some(refused) = partitions.find(|partition| partition.error_code != ErrorCode::NONE) {
+            let text = refused.error_message.as_deref().unwrap_or("a batch was not stored");
+            caller.note_refusal(&format_args!("{:?}: {text}", refused.error_code));
+        }
         Ok(Some(header.response::<Request>(&Response { responses, throttle_time_ms })))
     };
     Reply::Later(Box::pin(response), memory_bytes)

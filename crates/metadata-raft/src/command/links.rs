@@ -15,7 +15,8 @@ pub const LINKS_LEVEL: u32 = 15;
 pub const FAILOVER_LEVEL: u32 = 18;
 
 /// The feature level from which the metadata refuses a link's late partitions and streams, a stream can be marked as
-/// having the schema ids of another registry, and rules can name each subject of a registry.
+/// having the schema ids of another registry, and rules can name each subject of a registry. A stream can also have a
+/// key hash.
 pub const LINK_VERSIONS_LEVEL: u32 = 26;
 
 /// Whether a change has a rule for a subject of schemas whose name no stream can have. Older servers cannot read it.

@@ -214,6 +214,9 @@ impl Connection {
         let mut answered = Ok(());
         for QueuedOutcome { ticket, outcome } in outcomes {
             Protocol::Mqtt.publishes().count(&outcome);
+            if let Err(error) = &outcome {
+                self.resources.caller.note_refusal(error);
+            }
             if let Some(candidate) = self.resources.appends.candidates.remove(&ticket) {
                 candidate.on_outcome(&outcome);
             }

@@ -49,8 +49,9 @@ pub(crate) struct Connect {
     no_responders: Option<bool>,
     protocol: Option<i64>,
     name: Option<String>,
-    /// The language of the client library. It only tells clients apart, so any value is accepted.
+    /// The language and the version of the client library. They only tell clients apart, so any value is accepted.
     lang: serde_json::Value,
+    version: serde_json::Value,
     user: Option<String>,
     pass: Option<String>,
     auth_token: Option<String>,
@@ -81,6 +82,11 @@ impl Connect {
     /// The client's name for quotas. NATS allows any name, so one that no quota can have counts as none.
     pub(crate) fn client_id(&self) -> Option<&str> {
         self.name.as_deref().filter(|name| check_name(name).is_ok())
+    }
+
+    /// The client's library, such as `go 1.37.0`.
+    pub(crate) fn library(&self) -> String {
+        Vec::from_iter([&self.lang, &self.version].into_iter().filter_map(|text| text.as_str())).join(" ")
     }
 
     /// What recognises this client when it connects again. It leaves out secrets, which may change meanwhile.

@@ -155,6 +155,7 @@ impl Acceptor {
         client: Arc<Client>,
         terms: KnownTerms,
     ) {
+        let stream = liftbridge_listener_core::WatchedSocket::new(stream, &gate_session);
         let session = Session::new(
             Arc::clone(&self.session),
             Arc::clone(terms.known()),

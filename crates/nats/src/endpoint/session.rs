@@ -362,7 +362,9 @@ impl Session {
     fn forbid(&mut self, violation: Violation<'_>) {
         let identity = self.admitted.as_ref().map(|admitted| &*admitted.sender.caller().identity().name);
         debug!(client = self.client.id, identity, ?violation, "a NATS client has no permission");
-        self.say(violation.line().as_bytes());
+        let line = violation.line();
+        self.gate_session.activity().note_refusal(&line.trim());
+        self.say(line.as_bytes());
     }
 
     /// Puts a line into the client's outbox. It is written with the next flush.

@@ -6,13 +6,15 @@ use liftbridge_broker::calls::{
     AskCommitted, AskReport, Committed, MessageTimes, OldestMessage, OldestTimes, ReadPosition,
 };
 use liftbridge_broker::{
-    CommittedOffsets, CopyRates, GroupLag, GroupName, GroupPartition, KafkaGroupSize, KeptGroup, LogIndex, MemberView,
-    MoveTraffic, NewReplica, PartitionUse, RaftProgress, ReportTopic, ServerReport, ShownSetting, StreamDetails,
-    StreamUse, TrafficRates,
+    ClientQuery, CommittedOffsets, CopyRates, GroupLag, GroupName, GroupPartition, KafkaGroupSize, KeptGroup, LogIndex,
+    MemberView, MoveTraffic, NewReplica, PartitionUse, RaftProgress, ReportTopic, ServerReport, ShownSetting,
+    StreamDetails, StreamUse, TrafficRates,
 };
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::report_request::Topic;
 use liftbridge_types::{BrokerId, BrokerIncarnation, Offset, PartitionId, StreamId, StreamName, Timestamp};
+
+use super::operator_views::{attention, clients, sample, wire_attention, wire_clients, wire_sample};
 
 fn wire_asked((stream, partition): (StreamId, PartitionId)) -> v1::AskedPartition {
     v1::AskedPartition { stream_id: stream.get(), partition: partition.get() }
@@ -101,8 +103,14 @@ pub(crate) fn committed(wire: v1::CommittedAnswer) -> Committed {
 }
 
 pub(crate) fn wire_report_request(AskReport { topic, index }: AskReport) -> v1::ReportRequest {
-    let with_use =
-        !matches!(topic, ReportTopic::Server | ReportTopic::Settings | ReportTopic::Sizes | ReportTopic::Moves);
+    let with_use = matches!(
+        topic,
+        ReportTopic::Streams
+            | ReportTopic::Stream(_)
+            | ReportTopic::Groups
+            | ReportTopic::Group(_)
+            | ReportTopic::Attention
+    );
     let topic = match topic {
         ReportTopic::Server | ReportTopic::Streams => None,
         ReportTopic::Stream(id) => Some(Topic::StreamId(id.get())),
@@ -112,6 +120,9 @@ pub(crate) fn wire_report_request(AskReport { topic, index }: AskReport) -> v1::
         ReportTopic::Settings => Some(Topic::Settings(true)),
         ReportTopic::Sizes => Some(Topic::Sizes(true)),
         ReportTopic::Moves => Some(Topic::Moves(true)),
+        ReportTopic::Sample => Some(Topic::Sample(true)),
+        ReportTopic::Attention => Some(Topic::Attention(true)),
+        ReportTopic::Clients(ClientQuery { find, owner }) => Some(Topic::Clients(v1::ClientQuery { find, owner })),
     };
     v1::ReportRequest { with_use, topic, index: index.get() }
 }
@@ -127,6 +138,9 @@ pub(crate) fn report_request(v1::ReportRequest { with_use, topic, index }: v1::R
         Some(Topic::Settings(_)) => ReportTopic::Settings,
         Some(Topic::Sizes(_)) => ReportTopic::Sizes,
         Some(Topic::Moves(_)) => ReportTopic::Moves,
+        Some(Topic::Sample(_)) => ReportTopic::Sample,
+        Some(Topic::Attention(_)) => ReportTopic::Attention,
+        Some(Topic::Clients(v1::ClientQuery { find, owner })) => ReportTopic::Clients(ClientQuery { find, owner }),
     };
     AskReport { topic, index: LogIndex::new(index) }
 }
@@ -177,6 +191,9 @@ pub(crate) fn wire_report(report: ServerReport) -> v1::ServerReport {
         settings: report.settings.into_iter().map(setting).collect(),
         sizes: report.sizes.into_iter().map(replica_size).collect(),
         move_traffic: Some(wire_move_traffic(report.move_traffic)),
+        sample: report.sample.map(wire_sample),
+        attention: report.attention.map(wire_attention),
+        clients: report.clients.map(wire_clients),
     }
 }
 
@@ -219,6 +236,9 @@ pub(crate) fn report(wire: v1::ServerReport) -> ServerReport {
         settings: wire.settings.into_iter().map(setting).collect(),
         sizes: wire.sizes.into_iter().filter_map(|size| Some((asked(size.partition?)?, size.bytes))).collect(),
         move_traffic: wire.move_traffic.map(move_traffic).unwrap_or_default(),
+        sample: wire.sample.map(sample),
+        attention: wire.attention.map(attention),
+        clients: wire.clients.map(clients),
     }
 }
 

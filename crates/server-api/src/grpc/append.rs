@@ -139,8 +139,9 @@ impl Appending {
     /// Answers the batches. Returns how the call ends.
     async fn run(mut self) -> Result<(), Status> {
         while let Some(answer) = self.next().await {
+            let answer = answer.inspect_err(|refusal| self.pass.caller().note_refusal(&refusal.message()))?;
             // If the client is gone, the batches that the partition has are still followed to their end.
-            let _ = self.answers.send(answer?).await;
+            let _ = self.answers.send(answer).await;
         }
         Ok(())
     }

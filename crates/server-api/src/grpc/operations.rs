@@ -42,6 +42,10 @@ calls! {
     "MeasureStreams" measure_streams on_measure_streams(MeasureStreamsRequest) -> MeasureStreamsResponse;
     "ListMqttSessions" list_mqtt_sessions on_list_mqtt_sessions(ListMqttSessionsRequest) -> ListMqttSessionsResponse;
     "KickMqttSession" kick_mqtt_session on_kick_mqtt_session(KickMqttSessionRequest) -> KickMqttSessionResponse;
+    "ListAttention" list_attention on_list_attention(ListAttentionRequest) -> ListAttentionResponse;
+    "ListClients" list_clients on_list_clients(ListClientsRequest) -> ListClientsResponse;
+    "CloseClient" close_client on_close_client(CloseClientRequest) -> CloseClientResponse;
+    "CheckKeys" check_keys on_check_keys(CheckKeysRequest) -> CheckKeysResponse;
     "ListMoves" list_moves on_list_moves(ListMovesRequest) -> ListMovesResponse;
     "CancelMoves" cancel_moves on_cancel_moves(CancelMovesRequest) -> MoveReplicasResponse;
     "DescribeBalancing" describe_balancing on_describe_balancing(DescribeBalancingRequest) -> DescribeBalancingResponse;
@@ -55,6 +59,13 @@ impl ApiService {
     ) -> Result<v1::StreamDefaultsResponse, Status> {
         caller.confirm(&Need::on(Action::CreateStream, &request.get_ref().stream)).map_err(status::refused)?;
         Ok(v1::StreamDefaultsResponse { replicas: self.broker.streams().default_replicas(REPLICAS_DEFAULT).await })
+    }
+
+    async fn on_check_keys(
+        &self,
+        Call { caller, request }: Call<v1::CheckKeysRequest>,
+    ) -> Result<v1::CheckKeysResponse, Status> {
+        Ok(v1::CheckKeysResponse { warning: caller.key_warning(&self.broker, &request.get_ref().stream).await })
     }
 
     async fn on_measure_streams(

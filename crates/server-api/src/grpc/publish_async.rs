@@ -73,6 +73,7 @@ impl ApiService {
             end: None,
         };
         Ok(Answers {
+            caller,
             phase: Phase::TakingIn(Box::new(inbound)),
             pending: Slab::new(),
             replies,
@@ -102,6 +103,7 @@ enum Phase {
 /// Invariant: at most [`WINDOW_MESSAGES`] answers are outstanding or have not left. Dropping the stream stops the
 /// intake. Messages that were handed to the broker by then are stored, and their answers are discarded.
 pub(crate) struct Answers {
+    caller: liftbridge_gate::Caller,
     phase: Phase,
     /// The messages that wait for an outcome, by ticket.
     pending: Slab<PendingReply>,
@@ -183,6 +185,7 @@ impl Answers {
             }
             Err(error) => {
                 Protocol::Grpc.publishes().count_refused(&error, 1);
+                self.caller.note_refusal(&error);
                 request_finished(PUBLISH_ASYNC, status::publish(&error).code(), took);
                 Some(Answer::Refused { error: status::publish_async(&error), correlation_id })
             }

@@ -167,7 +167,7 @@ impl Health {
 }
 
 impl Serve for GrpcServer {
-    async fn serve(&self, connection: Connection, lifetime: Lifetime) {
+    async fn serve(&self, mut connection: Connection, lifetime: Lifetime) {
         let gate_session = connection.visit(&self.gate, Protocol::Grpc);
         let throttle = connection.throttle();
         let memory = ConnectionMemory::new(gate_session.clone());
@@ -187,6 +187,7 @@ impl Serve for GrpcServer {
             if request.uri().authority().is_some_and(|dialed| self.alternate_addresses.contains(dialed)) {
                 request.extensions_mut().insert(self.alternate_addresses.clone());
             }
+            liftbridge_listener::note_user_agent(&gate_session, request.headers());
             let hold = throttle.on_call();
             let call = memory.begin(request).map(|(memory, request)| {
                 // The messages of `PublishAsync` never arrive completely. That call handles the server's stop itself.
@@ -257,6 +258,10 @@ impl Call {
             Err(refusal) => return Ok(status::refused(refusal).into_http()),
         }
         let response = routes.oneshot(Request::from_parts(head, body)).await?;
+        // A call that fails at once has its status in the headers.
+        if let Some(refusal) = Status::from_header_map(response.headers()).filter(|status| status.code() != Code::Ok) {
+            gate_session.activity().note_refusal(&refusal.message());
+        }
         Ok(memory.answer(&gate_session, blame_the_client_for_oversize(response)))
     }
 }

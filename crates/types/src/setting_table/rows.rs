@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::definition::{Field, Mirror, SettingDefinition, SettingSection, Shown, Storage};
 use super::kind::SettingKind;
 use super::value::{FieldType, Value};
+use crate::key_hash::KeyHash;
 use crate::schema_settings::SchemaSettings;
 use crate::stream_settings::{StreamSetting, StreamSettings};
 use crate::topic_configs::TopicConfigs;
@@ -328,5 +329,17 @@ pub(super) const SETTINGS: &[SettingDefinition] = &[
         mirror: Mirror::FollowsSource,
         storage: Storage::KafkaConfig { default: "86400000" },
         shown: Shown::ComputedIf(has_delete_retention, delete_retention),
+    },
+    SettingDefinition {
+        name: "key-hash",
+        help: "How a key chooses its partition: `murmur2` as in Kafka's Java client, or `crc32` as in librdkafka. \
+               Stored messages stay where they are.",
+        section: SettingSection::General,
+        kind: SettingKind::OneOf(KeyHash::NAMES),
+        kafka_config: Some(KeyHash::CONFIG),
+        feature_level: 26,
+        mirror: Mirror::FollowsSource,
+        storage: Storage::KafkaConfig { default: KeyHash::Crc32.name() },
+        shown: Shown::Always,
     },
 ];

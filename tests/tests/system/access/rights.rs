@@ -115,6 +115,7 @@ fn operations_cases() -> Vec<Case> {
         ("SetMaintenance", message!(v1::SetMaintenanceRequest { server: "none" }), maintain),
         ("ListMqttSessions", Vec::new(), &["Diagnose cluster"]),
         ("KickMqttSession", Vec::new(), &["MaintainCluster cluster"]),
+        ("CloseClient", Vec::new(), maintain),
         ("ListMoves", Vec::new(), &["ClusterStatus cluster"]),
         ("CancelMoves", Vec::new(), &["MoveReplicas cluster"]),
         ("CancelMoves", message!(v1::CancelMovesRequest { stream: "s".to_owned() }), &["MoveReplicas stream:s"]),
@@ -220,6 +221,7 @@ fn cases() -> Vec<(String, Vec<u8>, &'static [&'static str])> {
         ("AbortTransaction", Vec::new(), &[]),
         ("DeleteTransactionalName", Vec::new(), &[]),
     ];
+    let filtered = ["MeasureStreams", "ListAttention", "ListClients", "CheckKeys"];
     let services = [
         ("proto.API", [api_cases(), named("FetchMetadata")].concat()),
         ("liftbridge.v1.Admin", [admin_cases(), named("ListGroups")].concat()),
@@ -227,7 +229,7 @@ fn cases() -> Vec<(String, Vec<u8>, &'static [&'static str])> {
         ("liftbridge.v1.Batches", batches),
         ("liftbridge.v1.Producers", producers),
         ("liftbridge.v1.Transactions", transactions),
-        ("liftbridge.v1.Operations", [operations_cases(), named("MeasureStreams")].concat()),
+        ("liftbridge.v1.Operations", [operations_cases(), filtered.map(named).concat()].concat()),
         ("liftbridge.v1.Archive", archive_cases()),
     ];
     let with_paths = |(service, cases): (&'static str, Vec<Case>)| {

@@ -1,4 +1,5 @@
-//! Measures queues for a scrape. The server that keeps the states of a queue does it, so idle queues count too.
+//! Measures queues for scrapes, the history, and the list of what needs attention. The server that keeps the states of
+//! a queue does it, so idle queues count too.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,8 +9,8 @@ use liftbridge_commitlog::kafka_time;
 use liftbridge_queues::store_partition_of;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::QueuePartition;
 use super::survey::QueueSurvey;
+use super::{DescribedQueue, QueuePartition};
 use crate::broker::QueueCalls;
 use crate::reports::QueueMetrics;
 
@@ -44,6 +45,22 @@ impl QueueCalls<'_> {
         *self.node.queues.measured.lock() = measured.into();
     }
 
+    /// The queues whose states are kept here, with only the troubles of their leaders.
+    #[boxed]
+    pub(crate) async fn describe_kept(self) -> Vec<DescribedQueue> {
+        let mut surveys = Vec::new();
+        let _ = timeout(STEP_TIMEOUT, self.add_stored_surveys(&mut surveys)).await;
+        let backlogs = self.complete_surveys(&mut surveys, STEP_TIMEOUT).await;
+        let describe = |survey: &QueueSurvey| DescribedQueue {
+            queue: Arc::clone(&survey.queue),
+            workers: survey.workers(),
+            lacks_workers: survey.lacks_workers(),
+            partitions: self.described_partitions(survey, &backlogs),
+            troubles: survey.troubles(),
+        };
+        surveys.iter().map(describe).collect()
+    }
+
     /// Adds the queues of each local store. If the caller stops waiting, it has those of the stores that have answered.
     async fn add_stored_surveys(self, surveys: &mut Vec<QueueSurvey>) {
         let queues = self.all();
@@ -51,6 +68,9 @@ impl QueueCalls<'_> {
         for partition in Vec::from_iter(self.local_store_partitions()) {
             let mut own = Vec::from_iter(queues.iter().filter(|queue| store_partition_of(queue.id) == partition));
             own.truncate(QueueMetrics::COUNT_MAX - surveys.len());
+            if own.is_empty() {
+                continue;
+            }
             let Ok(store) = self.store(partition).await else { continue };
             let read = store.apply(|store| Vec::from_iter(own.iter().map(|queue| store.progress(queue.id, now))));
             let Ok((states, _)) = read.await else { continue };

@@ -221,7 +221,9 @@ impl QueueCalls<'_> {
             return Ok(ReplayStep::Kept(ReplayObstacle::OriginalGone));
         }
 
-        let partition = stream.partition(origin.partition).map(|_| origin.partition);
+        // The original's partition is where its producer puts this key, whichever way that producer hashes.
+        let by_key = || stored.record.key.as_deref().map(|key| stream.partition_of_key(key));
+        let partition = stream.partition(origin.partition).map(|_| origin.partition).or_else(by_key);
         let destination = Destination { stream: &origin.stream, partition, schemas: SchemaValidation::Checked };
         let copy = copy_for_replay(&stored.record, &self.copy_id(queue, stored));
         self.publish_copy(on_behalf, destination, copy)

@@ -156,7 +156,7 @@ impl QueueCalls<'_> {
         Ok(Scan { replays, lease, span, end, waiting, found })
     }
 
-    async fn replays(
+    pub(super) async fn replays(
         self,
         queue: &Queue,
         stream_partition: StreamPartition,

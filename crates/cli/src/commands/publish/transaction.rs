@@ -41,7 +41,7 @@ pub(super) async fn run(
         biased;
         // Without an abort, readers would wait for the time-out.
         Ok(()) = stop_signal() => Err(Failure::Interrupted),
-        sent = send_all(arguments, input, &mut transaction) => sent,
+        sent = send_all(arguments, client, input, &mut transaction) => sent,
     };
     let stored = match sent {
         Ok(view) => tokio::select! {
@@ -75,11 +75,16 @@ fn explain(failure: &Failure) {
 
 async fn send_all(
     arguments: &PublishArguments,
+    client: &Client,
     input: &mut Input,
     transaction: &mut Transaction<'_>,
 ) -> Result<CommittedView, Failure> {
     let (turns, bar, mut view) = (RoundRobin::new(), progress::messages(None), CommittedView::default());
+    let mut key_check = super::KeyCheck::new(client, &arguments.stream);
     while let Some(entry) = input.next().await? {
+        if arguments.hashes_key_of(&entry.message) {
+            key_check.run_once().await;
+        }
         view.published += 1;
         view.bytes += entry.message.value.len() as u64;
         transaction.publish(&arguments.stream, arguments.message_from(entry.message, &turns)).await?;

@@ -19,8 +19,8 @@ use tonic::{Request, Response, Status};
 use tracing::{info, warn};
 
 use super::{PROBE_STREAM, Router, SIGN_TIMEOUT};
+use crate::cluster::MetadataAnswer;
 use crate::cluster::{Address, ApiClient, Service, StreamInfo};
-use crate::convert;
 use crate::error::CallError;
 
 /// For how long the client relies on what it has found out. A search can take a second, so not every call makes one.
@@ -120,8 +120,7 @@ impl Router {
     pub(crate) async fn probe(&self, address: &Address) -> Result<(), CallError> {
         let time = self.limits.request_timeout;
         let remember = |answer: Answer<wire::FetchMetadataResponse>, source| {
-            let metadata = convert::cluster_metadata(answer.outcome?);
-            self.cache.update(&metadata, &[PROBE_STREAM.to_owned()], source);
+            self.cache.update(&MetadataAnswer::of(answer.outcome?), &[PROBE_STREAM.to_owned()], source);
             Ok(())
         };
         let answer = self.unless_frozen(address, self.ask_for_sign(address, time).map(Ok)).await?;

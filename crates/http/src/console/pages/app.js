@@ -2,6 +2,7 @@
 
 import { access } from "./access.js";
 import { get, post } from "./api.js";
+import { clients } from "./clients.js";
 import { cluster } from "./cluster.js";
 import { address, dialog, element, field, fill, form, note, submit, table } from "./dom.js";
 import { group, groups } from "./groups.js";
@@ -13,7 +14,7 @@ import { stream } from "./stream.js";
 import { streams } from "./streams.js";
 
 const PAGES = new Map(
-  Object.entries({ overview, streams, stream, groups, group, queue, schemas, schema, cluster, access, publish }),
+  Object.entries({ overview, streams, stream, groups, group, queue, clients, schemas, schema, cluster, access, publish }),
 );
 /** The list that a page belongs to. */
 const PARENTS = { stream: "streams", group: "groups", queue: "groups", schema: "schemas" };

@@ -11,7 +11,7 @@ const ROWS_MAX = 100;
  * @param {string} tag @param {object} attributes @param {...any} children @returns {any}
  */
 export function element(tag, attributes = {}, ...children) {
-  const isDrawing = ["svg", "polyline", "polygon"].includes(tag);
+  const isDrawing = ["svg", "path"].includes(tag);
   const made = isDrawing ? document.createElementNS("http://www.w3.org/2000/svg", tag) : document.createElement(tag);
   for (const [name, value] of Object.entries(attributes)) {
     if (typeof value === "function") made[name] = value;
@@ -132,7 +132,8 @@ export function tableRow(columns, values) {
   return element(
     "tr",
     {},
-    columns.map(([, cell, kind]) => element("td", { class: kind }, cell(values))),
+    // A phone shows each title beside its value.
+    columns.map(([title, cell, kind]) => element("td", { class: kind, "data-title": title }, cell(values))),
   );
 }
 

@@ -2,6 +2,8 @@
 
 import { get, post, send } from "./api.js";
 import { address, askForName, button, element, finder, heading, link, note, paged, row, table } from "./dom.js";
+import { card, cards } from "./figures.js";
+import { charts } from "./history.js";
 import { move } from "./moves.js";
 import { queues } from "./queues.js";
 import { count, duration, figure } from "./text.js";
@@ -64,9 +66,11 @@ export function group(visit) {
         : "A group of Liftbridge's clients.";
     const positions = { count: it.partition_count, rows: it.partitions, missing: it.missing };
     return [
-      note(`${kind} Its lag is ${figure(it.lag)}.`),
+      cards(...LAG.map(([title, cell]) => card(title, cell(it))), card("Members", count(it.member_count))),
+      note(kind),
       it.beyond_end && note("Its position is beyond the end of a partition, so it may skip messages.", "warn"),
       it.member_count > 0 ? note("Stop its members to move it or to delete it.") : changes(visit, path, it),
+      await charts(visit, it.protocol, id),
       paged(visit, "Positions", POSITIONS, positions, "The group has committed no position."),
       heading("Members"),
       it.members.length ? table("Members", MEMBERS, it.members) : note("No members."),

@@ -1,29 +1,53 @@
-// The first page: health, traffic, and the partitions in the worst trouble.
+// The first page: health, what needs attention, traffic, and the partitions in the worst trouble.
 
 import { get } from "./api.js";
+import { BYTES, MESSAGES, chart } from "./chart.js";
 import { element, heading, link, note, table, toned } from "./dom.js";
-import { card, chart, samplesOf } from "./figures.js";
-import { count, rate, size } from "./text.js";
+import { card, cards } from "./figures.js";
+import { count } from "./text.js";
 
 const TONES = { healthy: "good", degraded: "warn", unavailable: "bad" };
+/** The rates of 15 minutes. */
+const RATE_COUNT = 90;
+/** More lines are folded away. */
+const ITEMS_SHOWN = 12;
+
+/** The page and its parameters for each kind of line. The others lead to the cluster. */
+const PLACES = {
+  group: (group) => ["group", { group, protocol: "liftbridge" }],
+  "kafka-group": (group) => ["group", { group, protocol: "kafka" }],
+  queue: (queue) => ["queue", { queue }],
+  "dead-letters": (queue) => ["queue", { queue }],
+  mqtt: () => ["cluster", { tab: "mqtt" }],
+};
 
 /** @param {import("./app.js").Visit} visit */
 export function overview(visit) {
-  return [element("h1", {}, "Overview"), visit.refreshing(async () => draw(await get("overview")))];
+  const load = async () => draw(visit, ...(await Promise.all([get("overview"), get("v1/attention")])));
+  return [element("h1", {}, "Overview"), visit.refreshing(load)];
 }
 
-const cards = (...all) => element("div", { class: "cards" }, all);
+/** @param {import("./app.js").Visit} visit */
+function attentionList(visit, { items, count: all, partial }) {
+  const shown = visit.parameters.all ? items : items.slice(0, ITEMS_SHOWN);
+  const lines = shown.map(({ kind, name, text }) => {
+    const [page, parameters] = PLACES[kind]?.(name) ?? ["cluster"];
+    return element("li", {}, link(text.replaceAll("`", '"'), page, parameters));
+  });
+  const more = `${count(all - shown.length)} more`;
+  return [
+    lines.length > 0 && element("ul", { class: "card attention", "aria-label": "Needs attention" }, lines),
+    shown.length < all && note(shown.length < items.length ? link(`Show ${more}`, "overview", { all: 1 }) : `${more}.`),
+    partial && note("A server or a partition has not answered, so this list may lack something.", "warn"),
+    !partial && all === 0 && note("Nothing needs attention."),
+  ];
+}
 
-function draw(it) {
-  const traffic = (title, rates, text) => {
-    const peak = Math.max(0, ...rates);
-    return card(
-      title,
-      `${text(rates[0] ?? 0)}/s`,
-      chart(samplesOf(rates, it.interval)),
-      toned(`peak ${text(peak)}/s`, "quiet"),
-    );
-  };
+function draw(visit, it, attention) {
+  // The server sends the newest rate first, and has none from before its start.
+  const line = (name, rates) => ({ name, values: Array.from({ length: RATE_COUNT }, (_, at) => rates[at] ?? null).reverse() });
+  const traffic = (title, ratesIn, ratesOut, unit) =>
+    chart(title, [line("In", ratesIn), line("Out", ratesOut)], { endsAt: Date.now(), stepSeconds: it.interval }, unit);
   /** @type {import("./dom.js").Column[]} */
   const columns = [
     ["Stream", ({ stream, partition }) => link(stream, "stream", { stream, partition })],
@@ -40,16 +64,16 @@ function draw(it) {
       card("Streams, with internal ones", count(it.streams)),
       card("Partitions", count(it.partitions)),
     ),
-    it.reasons.map((reason) => note(reason, TONES[it.health])),
-    it.warnings.map((warning) => note(warning, "warn")),
+    heading("Needs attention"),
+    attentionList(visit, attention),
     heading("Traffic of the last 15 minutes"),
-    cards(
-      traffic("Messages in", it.messages_in, rate),
-      traffic("Bytes in", it.bytes_in, size),
-      traffic("Messages out", it.messages_out, rate),
-      traffic("Bytes out", it.bytes_out, size),
+    element(
+      "div",
+      { class: "cards charts" },
+      traffic("Messages per second", it.messages_in, it.messages_out, MESSAGES),
+      traffic("Bytes per second", it.bytes_in, it.bytes_out, BYTES),
     ),
-    heading("Worst problems"),
-    it.worst.length ? table("Worst problems", columns, it.worst) : note("No partition is in trouble."),
+    heading("Worst partitions"),
+    it.worst.length ? table("Worst partitions", columns, it.worst) : note("No partition is in trouble."),
   ];
 }

@@ -1,14 +1,14 @@
 // The form that publishes one message.
 
 import { post } from "./api.js";
-import { area, choice, element, field, fill, form, link, row, status, submit } from "./dom.js";
+import { area, choice, element, field, fill, form, link, row, status, submit, toned } from "./dom.js";
 import { base64Of, rate } from "./text.js";
 
 /** Says where a message was stored. */
-export function stored(stream, { partition, offset, milliseconds, duplicate }) {
+export function stored(stream, { partition, offset, milliseconds, duplicate, warning }) {
   const place = link(`partition ${partition}, offset ${offset}`, "stream", { stream, partition, at: offset });
   if (duplicate) return ["Not stored: a message with this id is at ", place, "."];
-  return ["Stored at ", place, ` in ${rate(milliseconds)} ms.`];
+  return ["Stored at ", place, ` in ${rate(milliseconds)} ms.`, warning && toned(` But ${warning}.`, "warn")];
 }
 
 /** @param {import("./app.js").Visit} visit */

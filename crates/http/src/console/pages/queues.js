@@ -3,6 +3,7 @@
 import { get, queuePath } from "./api.js";
 import { letters } from "./dead_letters.js";
 import { button, element, heading, link, note, paged, row, status, table, toned } from "./dom.js";
+import { charts } from "./history.js";
 import { changes, create } from "./queue_changes.js";
 import { duration, figure } from "./text.js";
 
@@ -82,6 +83,7 @@ export function queue(visit) {
       table("Summary", [...SUMMARY, number("Missed", "missed")], [it]),
       it.troubles.map((/** @type {string} */ line) => note(line, "warn")),
       it.may_change && changes(visit, it),
+      await charts(visit, "queue", it.name),
       paged(visit, "Partitions", PARTITIONS, partitions, "The queue has no stream."),
       heading("Workers"),
       note(it.members.join(", ") || (it.member_count === null ? "Unknown." : "No worker is connected.")),

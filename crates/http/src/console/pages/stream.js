@@ -1,17 +1,15 @@
-// One stream: its figures, and tabs for its messages, partitions, groups and settings.
+// One stream: its figures, and tabs for its messages, charts, partitions, groups and settings.
 
 import { get, streamPath } from "./api.js";
 import { button, dialog, element, foldedOnPhone, link, note, paged, table, tabs } from "./dom.js";
-import { CHART_SECONDS, card, chart, samplesOf } from "./figures.js";
+import { card, cards } from "./figures.js";
 import { LAG, groupLink } from "./groups.js";
+import { charts } from "./history.js";
 import { messages } from "./messages.js";
 import { changeSetting, changes } from "./stream_changes.js";
 import { shownState } from "./streams.js";
 import { count, rate, size } from "./text.js";
 import { transactions } from "./transactions.js";
-
-/** The servers keep no history of lags. So the page collects them while it shows one stream. */
-let lags = { stream: "", samples: [] };
 
 /** @param {import("./app.js").Visit} visit */
 export async function stream(visit) {
@@ -28,7 +26,7 @@ export async function stream(visit) {
     latestAt = -Infinity;
     return visit.refresh();
   };
-  const { chosen, bar } = tabs(visit, ["Messages", "Partitions", "Groups", "Settings"], { stream: name });
+  const { chosen, bar } = tabs(visit, ["Messages", "Charts", "Partitions", "Groups", "Settings"], { stream: name });
   const part = (draw) => visit.refreshing(async () => draw(await described()));
   const parts = {
     messages: () => [
@@ -37,6 +35,7 @@ export async function stream(visit) {
         : note("You may not read the messages of this stream."),
       transactions(visit, name),
     ],
+    charts: () => visit.refreshing(() => charts(visit, "stream", name)),
     partitions: () =>
       part((it) =>
         paged(visit, "Partitions", partitionColumns(it), { count: it.partition_count, rows: it.partitions }, ""),
@@ -53,22 +52,13 @@ export async function stream(visit) {
   return [element("h1", {}, name), head, foldedOnPhone("Actions", actions), bar, parts[chosen]()];
 }
 
-function figures({ name, messages: all, bytes, rates, rate_seconds, groups }) {
-  const [now, lag] = [performance.now() / 1000, Math.max(0, ...groups.map((it) => Number(it.lag)))];
-  const earlier = lags.stream === name ? lags.samples.filter((it) => now - it.at < CHART_SECONDS) : [];
-  lags = { stream: name, samples: [{ at: now, lag }, ...earlier] };
-  const samples = lags.samples.map((it) => ({ age: now - it.at, value: it.lag }));
-  return element(
-    "div",
-    { class: "cards small" },
+function figures({ messages: all, bytes, rates, groups }) {
+  const lag = groups.length ? Math.max(...groups.map((it) => Number(it.lag))) : null;
+  return cards(
     card("Messages, at most", count(all)),
     card("Size on disk", size(bytes)),
-    card("Rate, last 15 minutes", `${rate(rates[0] ?? 0)}/s`, chart(samplesOf(rates, rate_seconds))),
-    card(
-      "Worst lag, while you watch",
-      groups.some((it) => it.lag == null) ? "unknown" : count(groups.length ? lag : null),
-      chart(samples, Math.max(60, samples.at(-1).age)),
-    ),
+    card("Rate", `${rate(rates[0] ?? 0)}/s`),
+    card("Worst lag", groups.some((it) => it.lag == null) ? "unknown" : count(lag)),
   );
 }
 

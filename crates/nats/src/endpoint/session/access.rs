@@ -120,6 +120,7 @@ impl Session {
 
     pub(super) fn on_connect(&mut self, options: &[u8]) -> Result<Option<Step>, Refusal> {
         let connect = Connect::read(options)?;
+        self.gate_session.activity().note_library(&connect.library());
         self.shown = connect.shown();
         self.key = connect.key(self.client.address.ip());
         let authorization = &self.terms.authorization;

@@ -2,7 +2,7 @@
 
 use liftbridge_broker::{BrokerDescription, EventTimes, PartitionDescription, StreamDescription};
 use liftbridge_proto::api;
-use liftbridge_types::{BrokerId, Offset, Timestamp, bracketed};
+use liftbridge_types::{BrokerId, KeyHash, Offset, Timestamp, bracketed};
 
 /// The wire form of a broker.
 pub(crate) fn broker(described: BrokerDescription) -> api::Broker {
@@ -24,6 +24,11 @@ pub(crate) fn stream(described: StreamDescription) -> api::StreamMetadata {
         error: api::stream_metadata::Error::Ok.into(),
         partitions: described.partitions.into_iter().map(|p| (p.id.to_wire(), partition(p))).collect(),
         creation_timestamp: described.created_at.as_nanos(),
+        // Without the field, the answer is that of the Go server.
+        key_hash: Some(described.key_hash)
+            .filter(|it| *it != KeyHash::Crc32)
+            .map(|it| it.to_string())
+            .unwrap_or_default(),
     }
 }
 

@@ -113,6 +113,12 @@ pub(super) const KEYS: &[Key] = &[
         "Most memory for the states of queues. A pending message counts 256 bytes. At the limit the backlog waits.",
     ),
     works(
+        "limits.history.bytes",
+        Kind::Size(0, i64::MAX),
+        "32MiB",
+        "Most memory for the console's charts of streams, groups and queues. At the limit they begin later; 0 = none.",
+    ),
+    works(
         "limits.http.bytes",
         Kind::Size(32 * MIB, i64::MAX),
         "128MiB",

@@ -54,6 +54,13 @@ pub(super) const KEYS: &[Key] = &[
         "For how long a message with the id of a stored one is not stored again, at most 24h; 0 = ids are not compared.",
     ),
     works(
+        "streams.key.hash",
+        Kind::OneOf(liftbridge_types::KeyHash::NAMES),
+        "crc32",
+        "How a key chooses its partition in the streams that clients create from now on. Kafka's Java client has \
+         `murmur2`.",
+    ),
+    works(
         "streams.auto.pause.time",
         ANY_TIME,
         "0s",

@@ -3,6 +3,7 @@
 import base64
 import json
 import os
+import re
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -421,12 +422,14 @@ def test_every_page_of_a_cluster_is_accessible_in_light_and_dark(page, new_clust
         "overview": "No partition is in trouble.",
         "streams": "payments",
         "stream?stream=orders": "12 found.",
+        "stream?stream=orders&tab=charts": "Messages per second",
         "groups": "billing",
         "group?group=billing&protocol=liftbridge": "Reads next",
         "cluster": "feature level",
         "cluster?tab=moves": "No replica is being moved.",
         "cluster?tab=mqtt": "No sessions.",
         "cluster?tab=log": "broker started",
+        "clients": "Last refusal",
         "access": "No rules.",
         "publish": "Ack policy",
     }
@@ -438,7 +441,7 @@ def test_every_page_of_a_cluster_is_accessible_in_light_and_dark(page, new_clust
             expect(page.locator("html")).to_have_attribute("data-theme", scheme)
             assert page.evaluate("axe.run().then((it) => it.violations)") == [], f"{place}, {scheme}"
             if folder := os.environ.get("CONSOLE_PICTURES"):
-                page.screenshot(path=Path(folder) / f"{place.replace('?tab=', '-').split('?')[0]}-{scheme}.png")
+                page.screenshot(path=Path(folder) / f"{re.sub(r'[?](.*tab=|.*)', '-', place).rstrip('-')}-{scheme}.png")
 
 
 def test_the_page_of_the_cluster_shows_a_link_that_needs_attention(page, server, new_server):

@@ -43,6 +43,7 @@ pub(crate) fn console(arguments: &OperationsArguments) -> Result<(), Failure> {
     run_command(
         command(arguments)?
             .args(["test_console.py", "test_console_moves.py", "test_console_queues.py", "test_console_tasks.py"])
+            .args(["test_attention.py", "test_clients.py"])
             .env("CONSOLE_PICTURES", &pictures),
     )?;
     println!("the pictures are in {}", pictures.display());

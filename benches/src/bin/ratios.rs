@@ -7,8 +7,8 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand, ValueEnum};
 use liftbridge_benches::{
     Failure, NeighboursArguments, Scale, Table, VersusArguments, measure_builds, measure_cluster, measure_compaction,
-    measure_cursors, measure_groups, measure_grpc, measure_idempotence, measure_idle, measure_links, measure_log,
-    measure_misbehaving, measure_moves, measure_mqtt, measure_nats, measure_neighbours, measure_planner,
+    measure_cursors, measure_groups, measure_grpc, measure_history, measure_idempotence, measure_idle, measure_links,
+    measure_log, measure_misbehaving, measure_moves, measure_mqtt, measure_nats, measure_neighbours, measure_planner,
     measure_publish, measure_queues, measure_recovery, measure_schemas, measure_stored_forms, measure_subjects,
     measure_versus,
 };
@@ -44,6 +44,8 @@ enum Group {
     Mqtt,
     /// Streams without publishers and subscribers.
     Idle,
+    /// A publisher of many partitions, beside a server without the console's history or beside `--other-server`.
+    History,
     /// Three servers beside one.
     Cluster,
     /// Three servers with many partitions after a kill of all, on a quiet machine and on a busy one.
@@ -77,7 +79,7 @@ struct Arguments {
     /// Fails when a bound is missed.
     #[arg(long)]
     check: bool,
-    /// Another `liftbridged`, for the group `builds`.
+    /// Another `liftbridged`, for the groups `builds` and `history`.
     #[arg(long, value_name = "PATH")]
     other_server: Option<PathBuf>,
     /// Measures only those rows of the group `builds` that have this text in their names. For the group `recovery`,
@@ -147,6 +149,7 @@ fn run(arguments: &Arguments) -> Result<Table, Failure> {
                 Group::Nats => measure_nats(&scale)?,
                 Group::Mqtt => measure_mqtt(&scale, &arguments.only)?,
                 Group::Idle => measure_idle(&scale)?,
+                Group::History => measure_history(&scale, arguments.other_server.as_deref())?,
                 Group::Cluster => measure_cluster(&scale)?,
                 Group::Recovery => measure_recovery(&scale, &arguments.only)?,
                 Group::Moves => measure_moves(&scale)?,

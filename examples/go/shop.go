@@ -64,7 +64,8 @@ func run(ctx context.Context, chosen []string) error {
 
 func createStreamsAndQueue() error {
 	for _, name := range []string{"shop-orders", "shop-payments", "shop-invoices"} {
-		body := fmt.Sprintf(`{"name": %q, "partitions": 2}`, name)
+		// With this setting, Liftbridge's tools put a key into the same partition as our client does.
+		body := fmt.Sprintf(`{"name": %q, "partitions": 2, "settings": {"key-hash": "murmur2"}}`, name)
 		if err := create("streams", body); err != nil {
 			return err
 		}

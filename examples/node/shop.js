@@ -32,7 +32,8 @@ if (!chosen.every((name) => Object.hasOwn(STEPS, name))) {
 }
 
 for (const name of ['shop-orders', 'shop-payments', 'shop-invoices']) {
-  await create('streams', { name, partitions: 2 });
+  // With this setting, Liftbridge's tools put a key into the same partition as our client does.
+  await create('streams', { name, partitions: 2, settings: { 'key-hash': 'murmur2' } });
 }
 const settings = { tries: TRIES, retry: '1s' };
 await create('queues', { name: 'shop-billing', streams: ['shop-orders'], settings });

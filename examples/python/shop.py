@@ -35,7 +35,8 @@ def main(chosen: list[str]) -> None:
         sys.exit(f"the steps are: {', '.join(steps)}")
 
     for stream in ["shop-orders", "shop-payments", "shop-invoices"]:
-        create("streams", {"name": stream, "partitions": 2})
+        # With this setting, Liftbridge's tools put a key into the same partition as our client does.
+        create("streams", {"name": stream, "partitions": 2, "settings": {"key-hash": "murmur2"}})
     settings = {"tries": TRIES, "retry": "1s"}
     create("queues", {"name": "shop-billing", "streams": ["shop-orders"], "settings": settings})
     for name in chosen or steps:

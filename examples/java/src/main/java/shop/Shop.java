@@ -22,8 +22,10 @@ public final class Shop {
     // A reader that runs alone goes on until Ctrl-C, as in a real service.
     long limit = arguments.length == 0 ? Publish.ORDERS.size() : Long.MAX_VALUE;
 
+    // With this setting, Liftbridge's tools put a key into the same partition as our client does.
+    var keyHash = Map.of("key-hash", "murmur2");
     for (String stream : List.of("shop-orders", "shop-payments", "shop-invoices")) {
-      Http.create("/v1/streams", Map.of("name", stream, "partitions", 2));
+      Http.create("/v1/streams", Map.of("name", stream, "partitions", 2, "settings", keyHash));
     }
     Http.create("/v1/queues", Map.of(
         "name", "shop-billing",

@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use liftbridge_client::{AckPolicy, Client, GroupSeek, LogPosition, NewStream, Record};
+use liftbridge_client::{AckPolicy, Client, GroupSeek, LogPosition, NewStream, QueueChanges, Record};
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
@@ -19,7 +19,7 @@ use crate::{Failure, Scale, directory};
 
 const BOUND: Bound = Bound::AtLeast(0.98);
 const PARTITIONS_OF_A_STREAM: u32 = 10;
-/// Each group has a position in each partition.
+/// Each group has a position in each partition, and so has one queue.
 const GROUPS: [&str; 3] = ["billing", "reports", "search"];
 const IDLE_CONNECTIONS: usize = 200;
 /// What a stream gets before the publisher waits for the acks.
@@ -61,7 +61,7 @@ pub fn measure(scale: &Scale, other: Option<&Path>) -> Result<Vec<Row>, Failure>
     let ratio = median(rates[0].iter().zip(&rates[1]).map(|(ours, reference)| ours / reference).collect());
     let reference = median(rates[1].clone());
     let [idle, idle_reference] = idle_percents(&sides, 3 * scale.idle_time)?;
-    let name = format!("history: {} partitions with {} groups", scale.led_partitions, GROUPS.len());
+    let name = format!("history: {} partitions with {} groups and a queue", scale.led_partitions, GROUPS.len());
     Ok(vec![
         Row::new(&name, reference * ratio, Unit::MessagesPerSecond).beside(reference).bound(BOUND),
         Row::new(format!("{name}, idle, of one processor"), idle, Unit::Percent).beside(idle_reference),
@@ -91,6 +91,7 @@ impl Side {
         for group in GROUPS {
             client.seek_group(group, GroupSeek::new(&streams, LogPosition::Earliest)).await?;
         }
+        client.create_queue("jobs", QueueChanges::new().streams(&streams).set("dead-letter", "drop")).await?;
         let mut idle_connections = Vec::new();
         for _ in 0..IDLE_CONNECTIONS {
             idle_connections.push(TcpStream::connect(server.kafka_address()?).await?);

@@ -97,6 +97,17 @@ def test_a_user_reads_only_the_groups_and_topics_that_it_may_see(start_server):
     assert len(positions(server, **login("root"))) == 4
     assert positions(server, **login("ada")) == {("billing", "orders"): 4}
 
+    with closing(consumer(server, "billing", **login("root"))) as member:
+        member.subscribe(["salaries"])
+        assert member.poll(DEADLINE).offset() == 4
+    assert [has_name(server, b"salaries", **login(user)) for user in ["root", "ada"]] == [True, False]
+
+
+def has_name(broker, name, **login):
+    """Whether the record of a group's members has this name."""
+    records = [it for partition in range(8) for it in read(broker, TOPIC, partition, group="billing", **login)]
+    return any(name in (it.value() or b"") for it in records)
+
 
 def formatted(broker, formatter):
     options = ["--topic", TOPIC, "--from-beginning", "--timeout-ms", 5000, "--command-property=enable.auto.commit=false"]

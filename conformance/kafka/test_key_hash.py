@@ -10,7 +10,8 @@ import httpx
 import pytest
 from brokers import java
 from clients import Admin, produce, read
-from server import PLAIN_HTTP, run, wait_until
+from server import DEADLINE, PLAIN_HTTP, run, wait_until
+from websockets.sync.client import connect
 
 # A prime, so that all bits of a hash count.
 PARTITION_COUNT = 13
@@ -85,10 +86,13 @@ def test_each_tool_warns_of_keys_that_do_not_fit_and_the_cure_works(server):
     assert cure in str(by_http(server, "orders", ["customer-1"])["warnings"])
     assert server.try_admin("publish", "orders", "tea", "--key", "customer-1", "--partition", "0").stderr == ""
 
-    server.admin(*cure.split())
-    server.admin("publish", "orders", "tea", "--key", "customer-2")
-    first, second = places_of_keys(server, "orders")[b"customer-2"]
-    assert first == second
+    with connect(f"ws://{server.http}/v1/streams/orders/messages?credit=0", proxy=None) as socket:
+        server.admin(*cure.split())
+        server.admin("publish", "orders", "tea", "--key", "customer-2")
+        socket.send(json.dumps({"publish": {"key": "customer-2", "value": "tea"}}))
+        wait_until(lambda: "ack" in json.loads(socket.recv(DEADLINE)), "the ack")
+    of_java, of_command, of_socket = places_of_keys(server, "orders")[b"customer-2"]
+    assert of_java == of_command == of_socket
 
 
 def test_the_setting_of_the_server_counts_only_for_new_streams(server):
@@ -105,8 +109,20 @@ def test_the_setting_of_the_server_counts_only_for_new_streams(server):
     produce(server, "by-first-record", ["tea"])
     new_topics = ["by-command", "by-kafka", "by-first-record"]
     assert [hash_of(topic) for topic in ["old", "chosen", *new_topics]] == ["crc32"] * 2 + ["murmur2"] * 3
+    server.admin("streams", "alter", "chosen", "--unset", "key-hash")
+    assert hash_of("chosen") == "murmur2"
 
     server.stop()
     server.configure({"streams.key.hash": "crc32"})
     server.start()
     wait_until(lambda: [hash_of(topic) for topic in new_topics] == ["murmur2"] * 3, "the stored hashes")
+
+
+def test_the_bridge_copies_the_hash_and_its_own_group_needs_no_attention(server, start_server):
+    target = start_server()
+    Admin(server).create("orders", 2, {"liftbridge.key.hash": "murmur2"})
+    produce(server, "orders", ["tea"] * 3)
+    clusters = ["--from", server.address, "--to", target.address]
+    run(server.programs / "liftbridge-admin", "bridge", *clusters, "--topics", "orders", "--finish")
+    assert Admin(target).configs("orders")["liftbridge.key.hash"] == "murmur2"
+    assert target.shown("cluster", "attention")["items"] == []

@@ -100,6 +100,7 @@ def test_damage_that_hides_the_end_of_an_epoch_makes_a_session_wait(cluster, con
     a.admin("streams", "truncate", "mqtt.sensors", "--before", "1", "--yes")
     assert reader.payloads(1) == ["intact"]
     a.listed("reader", missed=1, trouble=None)
+    assert b"missed messages or cannot read them: 1, such as `reader`" in a.admin("cluster", "attention")
 
 
 def test_a_frozen_server_drops_the_messages_of_clients_that_have_moved_on(cluster, connect, connect_bare):

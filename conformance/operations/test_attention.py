@@ -9,7 +9,7 @@ import httpx
 from confluent_kafka import Consumer
 from observing.browser import Mouse, browser, page  # noqa: F401
 from playwright.sync_api import expect
-from server import DEADLINE, PLAIN_HTTP, wait_until
+from server import DEADLINE, PLAIN_HTTP, launch, wait_until
 
 LOGINS = {"auth.required": "true", "auth.superusers": "user:root", "auth.bootstrap.user": "root:root-secret"}
 ROOT = {"LIFTBRIDGE_USER": "root", "LIFTBRIDGE_PASSWORD": "root-secret"}
@@ -82,6 +82,53 @@ def test_a_kafka_group_is_listed_only_while_it_has_no_members(new_server):
         member.subscribe(["orders"])
         assert member.poll(DEADLINE).offset() == 2
         wait_until(lambda: not any("no members" in text for text in texts(server)), "the member")
+
+
+def test_messages_that_were_removed_unread_are_named(server):
+    server.admin("queues", "create", "billing", "--streams", "weather")
+    publish(server, "weather", 20)
+    server.admin("groups", "seek", "reports", "--stream", "weather", "--to", "offset:5")
+    server.admin("streams", "truncate", "weather", "--before", "end", "--yes")
+    expected = [
+        "Queue `billing` has missed messages that were removed: up to 20.",
+        "Group `reports` has missed messages that were removed: up to 15.",
+    ]
+    wait_until(lambda: texts(server) == expected, "the losses")
+
+
+def test_after_a_minute_it_names_failing_jobs_and_a_stalled_group_but_no_healthy_reader(new_server, cleanup, tmp_path):
+    def member(group, reset):
+        config = {"bootstrap.servers": address, "group.id": group, "enable.auto.commit": False}
+        consumer = cleanup.enter_context(closing(Consumer(config | {"auto.offset.reset": reset})))
+        consumer.subscribe(["orders"])
+        wait_until(lambda: consumer.poll(0.1) or consumer.assignment(), "an assignment")
+
+    server = new_server()
+    address = server.reserve_address()
+    server.configure({"kafka.listen": address, "kafka.groups.initial.rebalance.delay": "0s"})
+    server.start()
+    server.create("orders")
+    server.admin("queues", "create", "billing", "--streams", "orders", "--retry", "1h")
+    publish(server, "orders", 5)
+    server.admin("groups", "seek", "stalled", "--kafka", "--stream", "orders", "--to", "offset:2")
+    member("stalled", "earliest")
+    member("from-the-end", "latest")
+    work = [server.programs / "liftbridge-admin", "--address", server.grpc, "queues", "work", "billing", "--exec", "false"]
+    worker = launch(work, tmp_path / "worker.log", "")
+    cleanup.callback(worker.wait)
+    cleanup.callback(worker.kill)
+
+    standby = new_server("standby")
+    standby.start()
+    standby.admin("links", "add", "eu", "--servers", server.grpc)
+    standby.admin("links", "mirror", "eu", "orders")
+
+    wait_until(lambda: sum("behind" in text for text in texts(server)) >= 2, "a minute")
+    queue, group = texts(server)
+    assert re.fullmatch(r"Queue `billing` is .* behind: 5 messages wait\.", queue)
+    assert re.fullmatch(r"Kafka group `stalled` is .* behind: 3 messages wait, the oldest in `orders`\.", group)
+    assert b"billing" in standby.admin("queues", "list")
+    assert not any("Queue" in text for text in texts(standby))
 
 
 def test_a_user_gets_only_the_lines_and_charts_that_its_rights_allow(new_server):

@@ -453,6 +453,8 @@ def test_the_page_of_the_cluster_shows_a_link_that_needs_attention(page, server,
     expect(cell(page, "copying")).to_be_visible()
     server.admin("streams", "delete", "weather", "--yes")
     expect(page.get_by_role("row").filter(has=cell(page, "source-gone"))).to_contain_text("links takeover")
+    visit(page, mirror, "overview")
+    follow(page, 'Link "eu" needs an operator', "Cluster")
     if folder := os.environ.get("CONSOLE_PICTURES"):
         page.screenshot(path=Path(folder) / "links.png", full_page=True)
 

@@ -279,7 +279,7 @@ def test_an_emptied_stream_shows_no_messages(user, site):
     expect(user.table("Messages")).to_have_count(0)
 
 
-def test_a_user_who_may_read_one_stream_begins_at_the_streams(page, site, tmp_path):  # noqa: F811
+def test_a_user_who_may_read_one_stream_gets_an_overview_without_the_cluster(page, site, tmp_path):  # noqa: F811
     (tmp_path / "password").write_text("guest-secret-word")
     site.admin("users", "add", "guest", "--new-password-file", tmp_path / "password")
     site.admin("acl", "add", "guest", "--allow", "read", "--stream", "weather")
@@ -288,8 +288,10 @@ def test_a_user_who_may_read_one_stream_begins_at_the_streams(page, site, tmp_pa
     user.fill("Name (empty for a token)", "guest")
     user.fill("Password or token", "guest-secret-word")
     user.press("Log in")
+    user.sees("Nothing needs attention.")
+    expect(page.get_by_text("Health", exact=True)).to_have_count(0)
+    user.go("Streams")
     expect(user.table("Streams").locator("tbody a")).to_have_text(["weather"])
-    expect(page.get_by_role("link", name="Overview")).to_have_count(0)
 
 
 def test_a_phone_shows_messages_on_its_first_screen(user):

@@ -108,6 +108,8 @@ pub(crate) struct ReaderState {
     /// are never connected, and show only by what they do.
     pub(crate) is_deserted: bool,
     pub(crate) is_beyond_end: bool,
+    /// The offsets that were removed before it got to them.
+    pub(crate) missed: u64,
 }
 
 impl ReaderState {
@@ -115,7 +117,7 @@ impl ReaderState {
     pub(crate) fn complaint(&self, readers: &str) -> Option<String> {
         let waiting =
             if self.waiting == 1 { "1 message waits".to_owned() } else { format!("{} messages wait", self.waiting) };
-        if self.is_beyond_end {
+        let state = if self.is_beyond_end {
             Some("is beyond the end of a partition, and may skip messages".to_owned())
         } else if self.waiting == 0 {
             None
@@ -123,7 +125,9 @@ impl ReaderState {
             Some(format!("has no {readers}, and {waiting}"))
         } else {
             (self.waited >= BEHIND_AFTER).then(|| format!("is {} behind: {waiting}", rough_time(self.waited)))
-        }
+        };
+        let loss = (self.missed > 0).then(|| format!("has missed messages that were removed: up to {}", self.missed));
+        loss.into_iter().chain(state).reduce(|loss, state| format!("{loss}. It {state}"))
     }
 }
 
@@ -174,13 +178,21 @@ mod tests {
     fn a_reader_needs_attention_only_while_messages_wait_for_it() {
         let complaint = |waiting, seconds, is_deserted| {
             let waited = Duration::from_secs(seconds);
-            ReaderState { waiting, waited, is_deserted, is_beyond_end: false }.complaint("members")
+            ReaderState { waiting, waited, is_deserted, ..ReaderState::default() }.complaint("members")
         };
         assert_eq!(complaint(0, 0, true), None);
         assert_eq!(complaint(5000, 59, false), None);
         assert_eq!(complaint(1, 0, true).unwrap(), "has no members, and 1 message waits");
         assert_eq!(complaint(2813, 400, false).unwrap(), "is 6 min behind: 2813 messages wait");
         assert!(ReaderState { is_beyond_end: true, ..ReaderState::default() }.complaint("members").is_some());
+    }
+
+    #[test]
+    fn a_loss_is_named_even_if_nothing_waits() {
+        let lost = ReaderState { missed: 20, is_deserted: true, ..ReaderState::default() };
+        assert_eq!(lost.complaint("workers").unwrap(), "has missed messages that were removed: up to 20");
+        let complaint = ReaderState { waiting: 2, ..lost }.complaint("workers").unwrap();
+        assert!(complaint.ends_with("up to 20. It has no workers, and 2 messages wait"));
     }
 
     #[test]

@@ -83,6 +83,14 @@ pub(crate) struct QueueAttention {
     pub(crate) found: Attention,
     /// By the ids of the queues.
     pub(crate) letters: BTreeMap<u64, CountedLetters>,
+    pub(crate) losses: BTreeMap<u64, SeenLoss>,
+}
+
+/// The highest count of missed messages that a queue has had, and when this server first saw it.
+#[derive(Debug, Default)]
+pub(crate) struct SeenLoss {
+    pub(crate) count: u64,
+    pub(crate) at: Duration,
 }
 
 /// The dead letters that wait in one queue. Counting reads them, so a count is kept until they may have changed.

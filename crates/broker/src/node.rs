@@ -126,7 +126,7 @@ impl Node {
     }
 
     /// How many of these offsets can have a message.
-    fn count_of(&self, stream: &str, partition: PartitionId, offsets: &std::ops::Range<Offset>) -> u64 {
+    pub(crate) fn count_of(&self, stream: &str, partition: PartitionId, offsets: &std::ops::Range<Offset>) -> u64 {
         offsets.end.since(offsets.start).saturating_sub(self.skipped(stream, partition, offsets))
     }
 

@@ -12,8 +12,8 @@ use crate::needs::Need;
 
 /// A person waits for the warning, and has perhaps just started a producer.
 const MANUAL_AGE_MAX: Duration = Duration::from_millis(250);
-/// A program may send thousands of requests in this time.
-const ROUTINE_AGE_MAX: Duration = Duration::from_secs(10);
+/// The answer to a program waits for the check, so few of its requests may cause one.
+const ROUTINE_AGE_MAX: Duration = Duration::from_mins(1);
 
 impl Caller {
     /// The warning for a person who is about to publish keys to this stream. It names no key, so it needs no right to

@@ -8,13 +8,14 @@ use std::sync::Arc;
 
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::metadata::MetadataResponseTopic;
+use liftbridge_types::BRIDGE_GROUP_PREFIX;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use crate::client::Cluster;
 use crate::copying::{Copying, Log, Route, Shared};
 use crate::group_offsets::{Offset, copy_group, list_groups};
-use crate::lease::{GROUP_PREFIX, Lease, checkpoints, group_name};
+use crate::lease::{Lease, checkpoints, group_name};
 use crate::options::{BridgeOptions, Event, Until, matches};
 use crate::topics;
 use crate::trouble::{Postponed, Trouble};
@@ -283,7 +284,7 @@ impl Bridge {
         let mut postponed = Postponed::default();
         for group in list_groups(source, &mut postponed).await? {
             if matches(&options.groups, &group)
-                && !group.starts_with(GROUP_PREFIX)
+                && !group.starts_with(BRIDGE_GROUP_PREFIX)
                 && postponed.take(copy_group((source, target), &group, translate).await)? == Some(false)
             {
                 in_use.push(group);

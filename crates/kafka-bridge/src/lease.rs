@@ -8,6 +8,7 @@ use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::join_group::{self, JoinGroupRequestProtocol};
 use liftbridge_kafka_codec::messages::leave_group::{self, MemberIdentity};
 use liftbridge_kafka_codec::messages::sync_group;
+use liftbridge_types::BRIDGE_GROUP_PREFIX;
 use liftbridge_types::HostPort;
 use tokio::sync::Mutex;
 
@@ -17,8 +18,6 @@ use crate::group_offsets::{Membership, Offset, commit_offsets, fetch_offsets};
 use crate::progress::Run;
 use crate::trouble::Trouble;
 
-/// The beginning of the names of the bridge's own groups.
-pub(crate) const GROUP_PREFIX: &str = "liftbridge-bridge.";
 const NAME: &str = "liftbridge-bridge";
 /// A commit counts as a heartbeat. The longest session that brokers allow by default is 30 minutes.
 const SESSION_TIMEOUT_MS: i32 = 5 * 60 * 1000;
@@ -34,8 +33,10 @@ pub(crate) struct Lease {
 
 /// The group for a topic in the target. A mirror has one source. Another topic may have one in each cluster.
 pub(crate) fn group_name(topic: &str, source_cluster: Option<&str>) -> String {
-    source_cluster
-        .map_or_else(|| format!("{GROUP_PREFIX}{topic}"), |cluster| format!("{GROUP_PREFIX}{topic}.from.{cluster}"))
+    source_cluster.map_or_else(
+        || format!("{BRIDGE_GROUP_PREFIX}{topic}"),
+        |cluster| format!("{BRIDGE_GROUP_PREFIX}{topic}.from.{cluster}"),
+    )
 }
 
 /// The checkpoints that a group has for a topic, by partition.

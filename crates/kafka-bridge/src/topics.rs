@@ -7,7 +7,7 @@ use liftbridge_kafka_codec::messages::create_partitions::{self, CreatePartitions
 use liftbridge_kafka_codec::messages::create_topics::{self, CreatableTopic, CreatableTopicConfig};
 use liftbridge_kafka_codec::messages::describe_configs::{self, DescribeConfigsResource};
 use liftbridge_kafka_codec::messages::incremental_alter_configs::{self, AlterConfigsResource, AlterableConfig};
-use liftbridge_types::TopicConfigs;
+use liftbridge_types::{KeyHash, TopicConfigs};
 
 use crate::client::Cluster;
 use crate::trouble::Trouble;
@@ -154,7 +154,9 @@ pub(crate) async fn grow(target: &Cluster, name: &str, partitions: usize) -> Res
 /// Gives a topic these configs of its source.
 pub(crate) async fn follow_configs(target: &Cluster, name: &str, of_source: &Configs) -> Result<(), Trouble> {
     let present = configs(target, name).await?;
-    let changed = copied(of_source).filter(|(name, value)| present.get(*name) != Some(value));
+    // Only Liftbridge has a key hash, and Kafka would refuse it.
+    let key_hash = of_source.get_key_value(KeyHash::CONFIG).filter(|_| present.contains_key(KeyHash::CONFIG));
+    let changed = copied(of_source).chain(key_hash).filter(|(name, value)| present.get(*name) != Some(value));
     let set = |(name, value): (&String, &String)| AlterableConfig {
         name: name.clone(),
         config_operation: SET,

@@ -81,9 +81,7 @@ impl Client {
 
 impl OffsetsReader for Client {
     fn sees_group(&self, id: &str) -> bool {
-        [Action::DescribeConsumerGroups, Action::JoinConsumerGroup]
-            .into_iter()
-            .any(|it| self.caller.may(Need::on(it, id)))
+        self.caller.may(self.need_for_question(id))
     }
 
     fn sees_topic(&self, name: &str) -> bool {

@@ -274,6 +274,12 @@ impl Client {
         self.ask_for(ANY_CLIENT)
     }
 
+    /// The right that a question about a group needs. A member may ask as well as a monitor.
+    pub(crate) fn need_for_question<'a>(&self, group: &'a str) -> Need<'a> {
+        let of_member = Need::on(Action::JoinConsumerGroup, group);
+        if self.caller.may(of_member) { of_member } else { Need::on(Action::DescribeConsumerGroups, group) }
+    }
+
     pub(crate) fn sees(&self, topic: &str) -> bool {
         self.caller.sees(Resource::stream(topic)) || self.is_offsets_view(topic)
     }
@@ -281,7 +287,6 @@ impl Client {
     /// A topic that the client may know of. A client without rights does not learn whether it exists.
     pub(crate) fn topic(&self, name: &str) -> Result<Arc<AgreedStream>, Failure> {
         if !self.sees(name) {
-            self.caller.note_refusal(&format_args!("TOPIC_AUTHORIZATION_FAILED: no rule allows the topic `{name}`"));
             return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED.into());
         }
         let stream = self.stream_or_view(topic_name(name)?.as_str());

@@ -63,8 +63,8 @@ pub use message_id::{
 };
 pub use name_pattern::matches_name;
 pub use names::{
-    BrokerId, ConsumerId, GroupId, InvalidName, KAFKA_GROUPS, NAME_BYTES_MAX, PartitionId, ProducerName, StreamId,
-    StreamName, cursor_of_group, group_of_cursor,
+    BRIDGE_GROUP_PREFIX, BrokerId, ConsumerId, GroupId, InvalidName, KAFKA_GROUPS, NAME_BYTES_MAX, PartitionId,
+    ProducerName, StreamId, StreamName, cursor_of_group, group_of_cursor,
 };
 pub use position::{BrokerIncarnation, GroupEpoch, LeaderEpoch, Offset, PartitionEpoch};
 pub use producer::{InvalidStamp, ProducerEpoch, ProducerId, Sequence, Stamp};

@@ -11,6 +11,9 @@ pub const NAME_BYTES_MAX: usize = 200;
 /// The stream in which the servers keep the groups of Kafka's clients.
 pub const KAFKA_GROUPS: &str = "__kafka_groups";
 
+/// The prefix of the Kafka groups in which the bridge stores its own state.
+pub const BRIDGE_GROUP_PREFIX: &str = "liftbridge-bridge.";
+
 /// The prefix of the cursors in which consumer groups store their positions. It is the same for all clients.
 const GROUP_CURSOR_PREFIX: &str = "__group:";
 

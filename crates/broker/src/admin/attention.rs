@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use liftbridge_auth::{Action, Authorized};
 use liftbridge_boxed::boxed;
+use liftbridge_types::{BRIDGE_GROUP_PREFIX, StreamName};
 
 use crate::admin::{ClusterHealth, TroubledPage};
 use crate::attention::{
@@ -13,8 +14,8 @@ use crate::attention::{
 };
 use crate::broker::AdminCalls;
 use crate::links::LINKS_NEED_ATTENTION;
-use crate::reports::{ReportTopic, ServerReport};
-use crate::samples::Reader;
+use crate::reports::{GroupLag, ReportTopic, ServerReport};
+use crate::samples::{Reader, Reading};
 use crate::viewer::Viewer;
 
 /// A group in the streams that the viewer may see.
@@ -22,6 +23,26 @@ use crate::viewer::Viewer;
 struct Group {
     state: ReaderState,
     has_advanced: bool,
+    /// The stream of the message that has waited longest.
+    slowest_stream: Option<StreamName>,
+}
+
+impl Group {
+    fn add(&mut self, lag: &GroupLag) {
+        let state = &mut self.state;
+        state.waiting = state.waiting.saturating_add(lag.known_messages().unwrap_or(0));
+        state.is_beyond_end |= lag.is_beyond_end;
+        state.missed = state.missed.saturating_add(missed_offsets(lag));
+        if lag.known_messages() != Some(0) && (lag.behind_for > state.waited || self.slowest_stream.is_none()) {
+            state.waited = lag.behind_for;
+            self.slowest_stream = Some(lag.stream.clone());
+        }
+    }
+}
+
+/// A single offset does not count: a group that has read all of a transaction stands before its marker.
+fn missed_offsets(lag: &GroupLag) -> u64 {
+    lag.position.map(|position| lag.start.since(position)).filter(|count| *count > 1).unwrap_or(0)
 }
 
 impl AdminCalls<'_> {
@@ -46,6 +67,10 @@ impl AdminCalls<'_> {
         // Several servers run the same link.
         let of_servers = BTreeSet::from_iter(reports.into_iter().flat_map(|it| it.attention).flat_map(|it| it.items));
         items.extend(of_servers.into_iter().filter(is_visible));
+        // The line of a link says more than that of its server. An older release has only the latter.
+        if items.iter().any(|item| item.kind == AttentionKind::Link) {
+            items.retain(|item| !item.text.contains(LINKS_NEED_ATTENTION));
+        }
         items.sort_by(|one, other| one.kind.cmp(&other.kind).then_with(|| one.name.cmp(&other.name)));
         let count = items.len() as u64;
         items.truncate(Attention::ITEMS_MAX);
@@ -60,9 +85,7 @@ impl AdminCalls<'_> {
             tokio::join!(self.survey(request, ReportTopic::Server), self.broker.links().status(request));
         let cluster = self.describe_cluster(request, TroubledPage { skipped: 0, count_max: 0 }, |_| false);
         let ClusterHealth { outages, faults, warnings } = self.health_of(&cluster, &reports);
-        // Each of those links has a line of its own.
-        let lines =
-            outages.into_iter().chain(faults).chain(warnings).filter(|it| !it.text.contains(LINKS_NEED_ATTENTION));
+        let lines = outages.into_iter().chain(faults).chain(warnings);
         let mut lags = BTreeMap::new();
         for stream in linked.into_iter().filter(|it| !it.is_degraded && it.lag >= BEHIND_AFTER) {
             let worst = lags.entry(stream.link).or_insert(stream.lag);
@@ -105,25 +128,34 @@ impl AdminCalls<'_> {
         let with_members = BTreeSet::from_iter(own.chain(of_kafka.map(|it| Reader::KafkaGroup(it.id.clone()))));
 
         let mut groups = BTreeMap::<Reader, Group>::new();
-        let lags = reports.iter().flat_map(|report| &report.lags).filter(|lag| lag.known_messages() != Some(0));
+        let is_listed = |lag: &&GroupLag| {
+            let is_unusual = lag.known_messages() != Some(0) || missed_offsets(lag) > 0;
+            is_unusual && !(lag.is_kafka && lag.group.starts_with(BRIDGE_GROUP_PREFIX))
+        };
+        let lags = reports.iter().flat_map(|report| &report.lags).filter(is_listed);
         for lag in lags.filter(|lag| viewer.may_describe(&lag.group) && viewer.sees_stream(lag.stream.as_str())) {
             let reader = Reader::group(&lag.group, lag.is_kafka);
+            // A member may have begun at the end, and commits nothing until it gets a message.
+            if lag.position.is_none() && with_members.contains(&reader) {
+                continue;
+            }
             let group = groups.entry(reader.clone()).or_default();
-            group.state.waiting = group.state.waiting.saturating_add(lag.known_messages().unwrap_or(0));
-            group.state.waited = group.state.waited.max(lag.behind_for);
-            group.state.is_beyond_end |= lag.is_beyond_end;
+            group.add(lag);
             let stream = self.node.replicas.streams.get(lag.stream.as_str());
+            let reading = stream.map(|stream| Reading { stream: stream.id, reader });
             group.has_advanced |=
-                stream.is_some_and(|it| self.node.histories.charts.lock().has_advanced(it.id, reader));
+                reading.is_some_and(|it| self.node.histories.charts.lock().has_advanced(&it, lag.behind_for));
         }
-        let item = |(reader, Group { state, has_advanced }): (Reader, Group)| {
+        let item = |(reader, Group { state, has_advanced, slowest_stream }): (Reader, Group)| {
             let is_deserted = !has_advanced && !with_members.contains(&reader);
             let complaint = ReaderState { is_deserted, ..state }.complaint("members")?;
             let (kind, title) = match reader {
                 Reader::KafkaGroup(_) => (AttentionKind::KafkaGroup, "Kafka group"),
                 Reader::Group(_) | Reader::Queue(_) => (AttentionKind::Group, "Group"),
             };
-            Some(kind.item(reader.name(), format!("{title} `{}` {complaint}.", reader.name())))
+            let stream = slowest_stream.filter(|_| !is_deserted && state.waited >= BEHIND_AFTER);
+            let place = stream.map(|stream| format!(", the oldest in `{stream}`")).unwrap_or_default();
+            Some(kind.item(reader.name(), format!("{title} `{}` {complaint}{place}.", reader.name())))
         };
         groups.into_iter().filter_map(item).collect()
     }

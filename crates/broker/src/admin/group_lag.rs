@@ -151,14 +151,16 @@ impl AdminCalls<'_> {
         let Found { positions, is_partial, .. } = self.find_positions().await;
         let logs = BTreeMap::from_iter(self.node.ask_committed(positions.iter().map(Position::key).collect()).await);
         // One server has all positions of a Kafka group, but those of the other groups are spread.
-        let lacks_spread_positions = is_partial || !self.has_coordinators_of_positions();
         let cut_group = positions.get(POSITIONS_MAX - 1).map(|last| &last.group);
+        let lacks_spread_positions = is_partial || cut_group.is_some() || !self.has_coordinators_of_positions();
         for position @ Position { group, is_kafka, stream, partition, next } in &positions {
             let is_whole = (*is_kafka || !lacks_spread_positions) && cut_group != Some(group);
             let log = logs.get(&position.key()).filter(|_| is_whole);
             let lag = log.and_then(|log| self.node.lag(stream.name.as_str(), *partition, log, *next));
             let reading = Reading { stream: stream.id, reader: Reader::group(group, *is_kafka) };
-            counts.entry(reading).or_default().add(lag, next.map(Offset::get));
+            // A takeover skips millions of offsets, which would look like a burst of work.
+            let done = next.map(|next| self.node.count_of(stream.name.as_str(), *partition, &(Offset::ZERO..next)));
+            counts.entry(reading).or_default().add(lag, done);
         }
         counts
     }

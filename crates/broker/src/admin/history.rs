@@ -94,7 +94,7 @@ impl AdminCalls<'_> {
 
     async fn count_queues(self) -> BTreeMap<Reading, ReaderCounts> {
         let mut counts = BTreeMap::<_, ReaderCounts>::new();
-        for described in self.broker.queues().describe_kept().await {
+        for described in self.broker.queues().count_kept().await {
             for partition in &described.partitions {
                 let progress = &partition.progress;
                 let totals = progress.head.totals;

@@ -37,10 +37,8 @@ impl StreamCalls<'_> {
             return Err(CreateStreamError::DiskFull { place });
         }
         self.note_rules(name.as_str(), &mut overrides, &[]);
-        // The stream keeps its hash, because its keys must stay in their partitions when the server's setting changes.
-        if self.node.key_hash != KeyHash::default() && overrides.topic_configs.get::<String>(KeyHash::CONFIG).is_none()
-        {
-            overrides.topic_configs.set(KeyHash::CONFIG, self.node.key_hash.name());
+        if overrides.topic_configs.get::<String>(KeyHash::CONFIG).is_none() {
+            self.note_key_hash(&mut overrides);
         }
         let created = name.clone();
         let command = Command::CreateStream(metadata::CreateStream {
@@ -90,6 +88,9 @@ impl StreamCalls<'_> {
         }
         self.check_master_key(&changes).map_err(ChangeStreamError::NoMasterKey)?;
         self.note_rules(&name, &mut changes, &unset);
+        if changes.topic_configs.get::<String>(KeyHash::CONFIG).is_some_and(|hash| hash.is_empty()) {
+            self.note_key_hash(&mut changes);
+        }
         if let Some(stream) = self.broker.agreed(&name)
             && let Some(links) = self.node.link_service()
         {
@@ -107,6 +108,14 @@ impl StreamCalls<'_> {
         }
         let name = StreamName::new(&name).map_err(|_| ChangeStreamError::StreamNotFound)?;
         self.change(Command::AlterStream(metadata::AlterStream { name, changes, unset })).await
+    }
+
+    /// Gives a stream the server's key hash. The stream stores it, because its keys must stay in their partitions when
+    /// the server's setting changes.
+    fn note_key_hash(self, changes: &mut SettingOverrides) {
+        if self.node.key_hash != KeyHash::default() {
+            changes.topic_configs.set(KeyHash::CONFIG, self.node.key_hash.name());
+        }
     }
 
     /// The notes are topic configs, which the first feature levels lack.

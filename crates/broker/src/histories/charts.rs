@@ -1,26 +1,30 @@
 //! The history of rates and lags in the whole cluster.
 //!
-//! Each server keeps all of it, so a chart stays whole when a leader moves or another server dies. Above the limit of
-//! memory all series lose their oldest part alike, so no user's groups can push out those of another.
+//! Each server keeps all of it, so a chart keeps its past when a leader moves or another server dies. Above the limit
+//! of memory all series lose their oldest part alike, so each chart keeps its newest part.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use liftbridge_partition::as_gauge;
 use liftbridge_types::StreamId;
 
 use super::series::{Point, Series, Summary};
-use crate::samples::{ChartPeriod, ChartPoints, ChartSubject, Reader, Reading, Sample};
+use crate::attention::BEHIND_AFTER;
+use crate::samples::{ChartPeriod, ChartPoints, ChartSubject, Reading, Sample};
 
 /// The samples of a day.
 const SAMPLES_MAX: u32 = ChartPeriod::Day.point_count() * ChartPeriod::Day.samples_per_point();
 /// The samples of a minute.
-const RECENT_SAMPLES: usize = 6;
+const RECENT_SAMPLES: u32 = 6;
 
 #[derive(Debug)]
 pub(crate) struct Charts {
     bytes_max: usize,
     /// The number of the newest sample, even if a server has not answered for it.
     now: u32,
+    /// The number of the newest sample for which all have answered.
+    last_whole: u32,
     streams: BTreeMap<StreamId, StreamSeries>,
     readers: BTreeMap<Reading, ReaderSeries>,
 }
@@ -48,7 +52,7 @@ pub(crate) struct FoundPoints {
 
 impl Charts {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, now: 0, streams: BTreeMap::new(), readers: BTreeMap::new() }
+        Self { bytes_max, now: 0, last_whole: 0, streams: BTreeMap::new(), readers: BTreeMap::new() }
     }
 
     pub(crate) fn is_on(&self) -> bool {
@@ -58,6 +62,9 @@ impl Charts {
     /// Takes the sample of the whole cluster with this number. An empty one leaves a gap.
     pub(crate) fn note(&mut self, now: u32, sample: Sample) {
         self.now = now;
+        if !sample.streams.is_empty() {
+            self.last_whole = now;
+        }
         for (id, rates) in sample.streams {
             let new = || StreamSeries { messages_in: Series::new(now), messages_out: Series::new(now) };
             let series = self.streams.entry(id).or_insert_with(new);
@@ -157,11 +164,15 @@ impl Charts {
         totals.into_iter().map(|total| if let Point::Known(value) = total { Some(value) } else { None }).collect()
     }
 
-    /// Whether a group or a queue has done messages of this stream in the last minute.
-    pub(crate) fn has_advanced(&self, stream: StreamId, reader: Reader) -> bool {
-        let Some(series) = self.readers.get(&Reading { stream, reader }) else { return false };
-        let mut recent = series.done.points(ChartPeriod::QuarterHour, self.now).into_iter().rev().take(RECENT_SAMPLES);
-        recent.any(|point| matches!(point, Point::Known(rate) if rate > 0.0))
+    /// Whether a group or a queue has done messages of this stream in the last minute. Without samples of that minute,
+    /// as during an upgrade, it goes by how long the oldest message has `waited`.
+    pub(crate) fn has_advanced(&self, reading: &Reading, waited: Duration) -> bool {
+        if !self.is_on() || self.now - self.last_whole >= RECENT_SAMPLES {
+            return waited < BEHIND_AFTER;
+        }
+        let Some(series) = self.readers.get(reading) else { return false };
+        let newest_first = series.done.points(ChartPeriod::QuarterHour, self.now).into_iter().rev();
+        newest_first.take(RECENT_SAMPLES as usize).any(|point| matches!(point, Point::Known(rate) if rate > 0.0))
     }
 }
 

@@ -8,15 +8,17 @@ use liftbridge_queues::QueueError;
 use tokio::time::{Instant, timeout_at};
 
 use super::DescribedQueue;
-use crate::attention::{Attention, AttentionItem, AttentionKind, LetterCount, ReaderState};
+use crate::attention::{Attention, AttentionItem, AttentionKind, ReaderState};
 use crate::broker::QueueCalls;
-use crate::histories::CountedLetters;
-use crate::samples::Reader;
+use crate::histories::{CountedLetters, SeenLoss};
+use crate::samples::{Reader, Reading};
 
 /// For this long a result is used again.
 const FRESH_FOR: Duration = Duration::from_secs(2);
 /// How long all queues together may count dead letters. The next look goes on with the others.
 const COUNTING_TIME_MAX: Duration = Duration::from_secs(1);
+/// A queue's count of missed messages never falls, so it is listed only for this long after it has grown.
+const LOSS_LISTED_FOR: Duration = Duration::from_hours(24);
 
 impl QueueCalls<'_> {
     #[boxed]
@@ -27,44 +29,49 @@ impl QueueCalls<'_> {
             return latest.found.clone();
         }
         let queues = self.describe_kept().await;
-        let mut found = Attention::default();
+        let mut found = Attention { is_partial: queues.len() < self.kept_queue_count(), ..Attention::default() };
         let deadline = Instant::now() + COUNTING_TIME_MAX;
         for described in &queues {
             let name = &described.queue.name;
-            found.items.extend(self.backlog_attention(described));
+            let missed = recent_loss(described, latest.losses.entry(described.queue.id).or_default(), clock.elapsed());
+            found.items.extend(self.backlog_attention(described, missed));
             found.is_partial |= described.partitions.iter().any(|partition| !partition.is_current);
-            match timeout_at(deadline, self.waiting_letters(described, &mut latest.letters)).await {
-                Ok(Ok(count)) => found.items.extend(
-                    count.complaint().map(|it| AttentionKind::DeadLetters.item(name, format!("Queue `{name}` {it}."))),
-                ),
-                Ok(Err(_)) | Err(_) => found.is_partial = true,
-            }
+            let counting = timeout_at(deadline, self.update_letter_count(described, &mut latest.letters));
+            found.is_partial |= !matches!(counting.await, Ok(Ok(())));
+            let complaint = latest.letters.get(&described.queue.id).and_then(|letters| letters.waiting.complaint());
+            found
+                .items
+                .extend(complaint.map(|it| AttentionKind::DeadLetters.item(name, format!("Queue `{name}` {it}."))));
         }
         latest.letters.retain(|id, _| self.with_id(*id).is_some());
+        latest.losses.retain(|id, _| self.with_id(*id).is_some());
         latest.measured_at = Some(clock.elapsed());
         latest.found = found.clone();
         found
     }
 
-    fn backlog_attention(self, described: &DescribedQueue) -> Option<AttentionItem> {
+    fn backlog_attention(self, described: &DescribedQueue, missed: u64) -> Option<AttentionItem> {
         let queue = &described.queue;
         let name = &queue.name;
-        // An operator knows of a pause. The backlog of a held stream is that of another cluster.
-        if queue.settings().is_paused {
-            return None;
-        }
-        let partitions = described.partitions.iter().filter(|it| !self.is_held(queue, it.stream.as_str()));
         let is_deserted = !queue.settings().reports && !described.lacks_workers && described.workers.is_empty();
-        let mut state = ReaderState { is_deserted, ..ReaderState::default() };
+        // An operator knows of a pause. A mirror's jobs are done in its source, unless there are workers here.
+        let is_due = |stream: &str| {
+            !queue.settings().is_paused && !self.is_held(queue, stream) && !(is_deserted && self.is_mirror(stream))
+        };
+        let partitions = described.partitions.iter().filter(|it| is_due(it.stream.as_str()));
+        let mut state = ReaderState { is_deserted, missed, ..ReaderState::default() };
         let mut cause = None;
         for partition in partitions {
             let progress = &partition.progress;
             state.waiting = state.waiting.saturating_add(partition.backlog.unwrap_or(0)) + progress.waiting;
             state.waited = state.waited.max(partition.backlog_age.unwrap_or_default());
+            if progress.waiting > 0 {
+                state.waited = state.waited.max(partition.pending_for);
+            }
             state.is_beyond_end |= partition.is_current && partition.backlog.is_none() && progress.trouble.is_some();
             let stream = progress.head.id.stream_partition.stream;
-            let has_advanced =
-                || self.node.histories.charts.lock().has_advanced(stream, Reader::Queue(name.to_string()));
+            let reading = Reading { stream, reader: Reader::Queue(name.to_string()) };
+            let has_advanced = || self.node.histories.charts.lock().has_advanced(&reading, state.waited);
             state.is_deserted = state.is_deserted && progress.in_flight == 0 && !has_advanced();
             cause = cause.or(progress.trouble.as_ref());
         }
@@ -73,19 +80,27 @@ impl QueueCalls<'_> {
         Some(AttentionKind::Queue.item(name, format!("Queue `{name}` {complaint}{cause}.")))
     }
 
-    async fn waiting_letters(
+    /// If it fails, the earlier count stays.
+    async fn update_letter_count(
         self,
         described: &DescribedQueue,
         counted: &mut BTreeMap<u64, CountedLetters>,
-    ) -> Result<LetterCount, QueueError> {
+    ) -> Result<(), QueueError> {
         let queue = &described.queue;
         let made_count = described.partitions.iter().flat_map(|it| it.progress.head.totals.dead).sum();
-        if made_count == 0 {
-            return Ok(LetterCount::Exactly(0));
+        if made_count > 0 {
+            let latest = self.count_letters(queue, made_count, counted.get(&queue.id)).await?;
+            counted.insert(queue.id, latest);
         }
-        let latest = self.count_letters(queue, made_count, counted.get(&queue.id)).await?;
-        let waiting = latest.waiting;
-        counted.insert(queue.id, latest);
-        Ok(waiting)
+        Ok(())
     }
+}
+
+/// The messages that a queue has missed so far, or 0 if it has missed none lately.
+fn recent_loss(described: &DescribedQueue, seen: &mut SeenLoss, now: Duration) -> u64 {
+    let count = described.partitions.iter().map(|it| it.progress.head.totals.missed).sum();
+    if count > seen.count {
+        *seen = SeenLoss { count, at: now };
+    }
+    if now.saturating_sub(seen.at) < LOSS_LISTED_FOR { count } else { 0 }
 }

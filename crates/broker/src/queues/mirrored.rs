@@ -15,7 +15,7 @@ fn moved_text(stream: &str) -> String {
 }
 
 impl QueueCalls<'_> {
-    fn is_mirror(self, stream: &str) -> bool {
+    pub(super) fn is_mirror(self, stream: &str) -> bool {
         let inflow = self.broker.agreed(stream).and_then(|stream| Inflow::of(&stream.overrides.topic_configs));
         inflow == Some(Inflow::Link)
     }
@@ -33,7 +33,7 @@ impl QueueCalls<'_> {
 
     /// Whether another cluster does the work of a queue in one of the streams that it delivers. The reports in a mirror
     /// are always handled by its source.
-    pub(crate) fn is_held(self, queue: &Queue, stream: &str) -> bool {
+    pub(super) fn is_held(self, queue: &Queue, stream: &str) -> bool {
         if queue.settings().reports { self.is_mirror(stream) } else { self.has_moved(queue, stream) }
     }
 

@@ -13,7 +13,7 @@ use liftbridge_boxed::boxed;
 use liftbridge_partition::{
     GoOn, Partition, PublishError, ReadClient, StopPosition, Subscription, SubscriptionEnd, record_bytes,
 };
-use liftbridge_types::LeaderEpoch;
+use liftbridge_types::{KeyHash, LeaderEpoch};
 
 use crate::broker::ReadCalls;
 use crate::peers::calls::ForLeader;
@@ -31,6 +31,11 @@ const TIMEOUT: Duration = Duration::from_secs(7);
 const OUTAGE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl ReadCalls<'_> {
+    /// The key hash that a stream has now, for a publisher that keeps its outline.
+    pub fn key_hash_of(self, stream: &StreamOutline) -> KeyHash {
+        self.broker.agreed(stream.name.as_str()).map_or(stream.key_hash, |it| KeyHash::of(&it.overrides.topic_configs))
+    }
+
     /// The outline of a stream.
     ///
     /// # Errors
@@ -51,7 +56,7 @@ impl ReadCalls<'_> {
             created_at: agreed.created_at,
             subject: agreed.subject.clone(),
             partition_count: u32::try_from(stream.partitions.len()).unwrap_or(u32::MAX),
-            key_hash: liftbridge_types::KeyHash::of(&agreed.overrides.topic_configs),
+            key_hash: KeyHash::of(&agreed.overrides.topic_configs),
             readonly_partitions: (0..)
                 .zip(&stream.partitions)
                 .filter(|(_, it)| it.is_readonly())

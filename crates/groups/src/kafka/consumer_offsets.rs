@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use liftbridge_commitlog::kafka::KafkaRecord;
-use liftbridge_kafka_codec::{Field, Form, messages};
+use liftbridge_kafka_codec::{Field, Form, consumer_protocol, messages};
 
 use super::record::{Committed, GroupRecord, PENDING_HEADER, StoredGroup, StoredMember};
 
@@ -94,7 +94,7 @@ impl OffsetsRecord {
             }
             GroupRecord::Group(group, stored) if reader.sees_group(&group) => Some(Self {
                 key: GroupKey { group, ..Default::default() }.encode(FORM),
-                value: stored.map(group_value),
+                value: stored.map(|stored| group_value(stored, reader)),
             }),
             _ => None,
         }
@@ -105,7 +105,18 @@ fn offset_value(Committed { offset, leader_epoch, metadata, at, .. }: Committed)
     OffsetValue { offset, leader_epoch, metadata, commit_timestamp: at, ..Default::default() }.encode(FORM)
 }
 
-fn group_value(StoredGroup { protocol_type, generation, protocol, leader, at, members }: StoredGroup) -> Vec<u8> {
+/// Whether the reader may learn of all topics in a member's subscription and assignment.
+fn sees_topics_of(member: &StoredMember, reader: &dyn OffsetsReader) -> bool {
+    let subscribed = consumer_protocol::subscribed_topics(&member.subscription).unwrap_or_default();
+    let assigned = consumer_protocol::assigned_partitions(&member.assignment).into_iter().map(|(topic, _)| topic);
+    subscribed.into_iter().chain(assigned).all(|topic| reader.sees_topic(&topic))
+}
+
+fn group_value(stored: StoredGroup, reader: &dyn OffsetsReader) -> Vec<u8> {
+    let StoredGroup { protocol_type, generation, protocol, leader, at, mut members } = stored;
+    if protocol_type == consumer_protocol::PROTOCOL_TYPE {
+        members.retain(|member| sees_topics_of(member, reader));
+    }
     let member = |member: StoredMember| Member {
         member_id: member.id,
         group_instance_id: member.instance_id,

@@ -147,6 +147,7 @@ impl Session<'_> {
     fn on_frames(&mut self, first: Result<Message, Close>) -> Result<(), Close> {
         let source = self.reader.source();
         source.caller.check_exists(&source.stream).map_err(Close::interrupted)?;
+        self.publishes.follow_key_hash();
         let mut handled = self.on_frame(first);
         for _ in 1..FRAMES_IN_A_ROW_MAX {
             let next = (handled.is_ok() && self.publishes.has_room()).then(|| self.connection.receive().now_or_never());

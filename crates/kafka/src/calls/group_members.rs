@@ -2,7 +2,6 @@
 
 use liftbridge_auth::{Action, Authorized};
 use liftbridge_broker::{KAFKA_GROUP_BYTES_MAX, KafkaGroupsError, partition_of_kafka_group};
-use liftbridge_gate::Need;
 use liftbridge_groups::kafka::{Deferred, Joiner};
 use liftbridge_kafka_codec::ErrorCode;
 use liftbridge_kafka_codec::messages::find_coordinator::{self, Coordinator};
@@ -30,8 +29,7 @@ pub(super) fn admit_member(client: &Client, group: &str) -> Result<(), ErrorCode
 
 /// Lets a question about a group pass, from a member or from a monitor.
 pub(super) fn admit_question(client: &Client, group: &str) -> Result<Authorized<()>, Failure> {
-    let is_member = client.caller.may(Need::on(Action::JoinConsumerGroup, group));
-    client.ask(if is_member { Action::JoinConsumerGroup } else { Action::DescribeConsumerGroups }, group)
+    client.ask_for(client.need_for_question(group))
 }
 
 pub(super) async fn find_coordinator(

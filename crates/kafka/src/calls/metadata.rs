@@ -100,6 +100,9 @@ async fn find_all(
             creations_left -= 1;
             found = create_topics::create_for_first_use(client, name).await;
         }
+        if let (Err(code @ ErrorCode::TOPIC_AUTHORIZATION_FAILED), Some(name)) = (&found, &name) {
+            client.caller.note_refusal(&format_args!("{code:?}: no rule allows the topic `{name}`"));
+        }
         // Only the newest versions can answer without a name.
         let name = Some(name.unwrap_or_default());
         all.push(found.map_err(|error_code| MetadataResponseTopic {

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use liftbridge_broker::LinkError;
+use liftbridge_metadata_raft::decode_settings;
 use liftbridge_proto::v1::{LinkPattern, SourceStream, StoredSource};
 use liftbridge_types::internal_streams::SCHEMAS;
-use liftbridge_types::{SettingDefinition, SettingOverrides};
+use liftbridge_types::{KeyHash, SettingDefinition, SettingOverrides, StreamSettings};
 
 use super::LinkController;
 use super::adopting::{MatchedStream, is_encrypted};
@@ -250,12 +251,12 @@ impl LinkController {
         let changed = self.links.change_stream(own.name(), |own| {
             let count = u32::try_from(own.agreed.partitions.len()).unwrap_or(u32::MAX).max(1);
             let rule = &own.stored.conflicts;
-            let is_compacted = self.links.local().effective_settings(&own.agreed.overrides).compact_enabled;
+            let settings = self.links.local().effective_settings(&own.agreed.overrides);
             for merged in own.stored.merged.iter_mut().filter(|it| it.cluster_id == self.link.stored.cluster_id) {
                 let Some(source) = self.described(&merged.stream).filter(|it| origins::is_source_of(merged, it)) else {
                     continue;
                 };
-                merged.obstacle = obstacle(source, rule, count, is_compacted).unwrap_or_default();
+                merged.obstacle = obstacle(source, rule, count, &settings).unwrap_or_default();
                 assign_partitions(merged, source, count);
             }
             self.links.follow_origins(own, &self.link, |name| self.described(name));
@@ -298,7 +299,7 @@ pub(crate) fn takes_name(patterns: &[LinkPattern], name: &str) -> bool {
 }
 
 /// Why a merge must wait. In each of these cases, the clusters could end up with different values for one key.
-fn obstacle(source: &SourceStream, rule: &str, partitions: u32, is_compacted: bool) -> Option<String> {
+fn obstacle(source: &SourceStream, rule: &str, partitions: u32, settings: &StreamSettings) -> Option<String> {
     let keeps_all = ConflictPolicy::from_name(rule) == Some(ConflictPolicy::All);
     if !source.conflicts.is_empty() && source.conflicts != rule {
         return Some(format!(
@@ -306,7 +307,7 @@ fn obstacle(source: &SourceStream, rule: &str, partitions: u32, is_compacted: bo
             source.conflicts
         ));
     }
-    if keeps_all && is_compacted {
+    if keeps_all && settings.compact_enabled {
         return Some("the stream is compacted now: run `links merge` with `--conflicts latest`".to_owned());
     }
     if !keeps_all && source.partitions != partitions {
@@ -315,7 +316,11 @@ fn obstacle(source: &SourceStream, rule: &str, partitions: u32, is_compacted: bo
             source.partitions
         ));
     }
-    None
+    let their_hash = KeyHash::of(&decode_settings(&source.settings).unwrap_or_default().topic_configs);
+    let own_hash = KeyHash::of(&settings.topic_configs);
+    (!keeps_all && partitions > 1 && their_hash != own_hash).then(|| {
+        format!("`--key-hash` is `{their_hash}` there and `{own_hash}` here: give both the same with `streams alter`")
+    })
 }
 
 fn assign_partitions(merged: &mut StoredSource, source: &SourceStream, count: u32) {

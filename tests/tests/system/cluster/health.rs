@@ -92,6 +92,7 @@ async fn a_peer_certificate_is_a_warning_until_it_expires_and_then_degrades_the_
     let cluster = Cluster::start(1, &options).await;
     let server = cluster.members[0].running();
     until(server, "cluster health", 0, "warning: `node-0`: the certificate in `clustering.tls.cert` expires").await;
+    until(server, "cluster attention", 0, "Server node-0: the certificate in `clustering.tls.cert` expires").await;
 
     issue(5);
     server.signal(Signal::HUP);

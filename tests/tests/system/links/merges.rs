@@ -72,6 +72,17 @@ async fn the_later_write_wins_everywhere_and_the_loser_is_reported() {
 }
 
 #[tokio::test]
+async fn a_merge_with_one_winner_for_each_key_waits_until_the_key_hashes_agree() {
+    let (a, b) = tokio::join!(Site::start(), Site::start());
+    merge_all(&[&a, &b], "--partitions 2", "--conflicts latest").await;
+    let complains = |status: &String| status.contains("`--key-hash` is `murmur2` there and `crc32` here");
+    a.run("streams alter stream --key-hash murmur2").await;
+    until(async || b.run("links status").await, complains).await;
+    b.run("streams alter stream --key-hash murmur2").await;
+    until(async || b.run("links status").await, |status| !complains(status)).await;
+}
+
+#[tokio::test]
 async fn clusters_that_write_the_same_keys_at_once_reach_one_table() {
     let (a, b, c) = tokio::join!(Site::start(), Site::start(), Site::start());
     merge_all(&[&a, &b, &c], "", "--conflicts latest").await;

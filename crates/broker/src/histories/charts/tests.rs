@@ -1,4 +1,5 @@
 use super::*;
+use crate::samples::Reader;
 use crate::samples::{ReaderFigures, StreamRates};
 
 const ORDERS: StreamId = StreamId::new(1);
@@ -99,7 +100,17 @@ fn a_reader_has_advanced_for_a_minute_after_its_last_commit() {
     charts.note(1, sample(2.0, [Some(1); 2]));
     let after = |charts: &mut Charts, number| {
         charts.note(number, sample(0.0, [Some(1); 2]));
-        charts.has_advanced(ORDERS, billing())
+        charts.has_advanced(&Reading { stream: ORDERS, reader: billing() }, Duration::ZERO)
     };
     assert_eq!([6, 7].map(|number| after(&mut charts, number)), [true, false]);
+}
+
+#[test]
+fn without_samples_a_reader_has_advanced_unless_it_is_behind() {
+    let mut during_upgrade = Charts::new(usize::MAX);
+    during_upgrade.note(RECENT_SAMPLES, Sample::default());
+    let reading = Reading { stream: ORDERS, reader: billing() };
+    for charts in [during_upgrade, Charts::new(0)] {
+        assert_eq!([Duration::ZERO, BEHIND_AFTER].map(|waited| charts.has_advanced(&reading, waited)), [true, false]);
+    }
 }

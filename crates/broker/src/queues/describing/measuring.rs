@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::survey::QueueSurvey;
 use super::{DescribedQueue, QueuePartition};
 use crate::broker::QueueCalls;
+use crate::node::Backlogs;
 use crate::reports::QueueMetrics;
 
 /// How long each step of a scrape waits: for the stores, the leaders, and the owners.
@@ -51,11 +52,30 @@ impl QueueCalls<'_> {
         let mut surveys = Vec::new();
         let _ = timeout(STEP_TIMEOUT, self.add_stored_surveys(&mut surveys)).await;
         let backlogs = self.complete_surveys(&mut surveys, STEP_TIMEOUT).await;
+        self.described_queues(&surveys, &backlogs)
+    }
+
+    /// The same with only [their counts](Self::count_surveys).
+    #[boxed]
+    pub(crate) async fn count_kept(self) -> Vec<DescribedQueue> {
+        let mut surveys = Vec::new();
+        let _ = timeout(STEP_TIMEOUT, self.add_stored_surveys(&mut surveys)).await;
+        let backlogs = self.count_surveys(&mut surveys, STEP_TIMEOUT).await;
+        self.described_queues(&surveys, &backlogs)
+    }
+
+    /// How many queues have their states here.
+    pub(crate) fn kept_queue_count(self) -> usize {
+        let partitions = Vec::from_iter(self.local_store_partitions());
+        self.all().iter().filter(|queue| partitions.contains(&store_partition_of(queue.id))).count()
+    }
+
+    fn described_queues(self, surveys: &[QueueSurvey], backlogs: &Backlogs) -> Vec<DescribedQueue> {
         let describe = |survey: &QueueSurvey| DescribedQueue {
             queue: Arc::clone(&survey.queue),
             workers: survey.workers(),
             lacks_workers: survey.lacks_workers(),
-            partitions: self.described_partitions(survey, &backlogs),
+            partitions: self.described_partitions(survey, backlogs),
             troubles: survey.troubles(),
         };
         surveys.iter().map(describe).collect()

@@ -172,15 +172,8 @@ impl QueueCalls<'_> {
     /// Adds what the leaders know to the stored states, and returns what the logs have at their positions. It waits for
     /// the leaders at most twice, each time for `wait`.
     pub(super) async fn complete_surveys(self, surveys: &mut [QueueSurvey], wait: Duration) -> Backlogs {
-        // Delivering writes nothing, so the store alone would count running jobs as backlog.
-        let mut questions = Questions::new();
-        for (index, survey) in surveys.iter().enumerate() {
-            let call = AskProgress { queue: survey.queue.id, activates: false };
-            for leader in BTreeSet::from_iter(survey.partitions.iter().filter_map(|input| input.partition.leader())) {
-                questions.entry(leader).or_default().push(Question { index, call });
-            }
-        }
-        let backlogs = self.ask_round(surveys, &questions, wait).await;
+        self.add_progress_of_leaders(surveys, wait).await;
+        let backlogs = self.node.ask_backlogs(all_positions(surveys)).await;
 
         let now = self.node.replicas.clock.now();
         let mut activations = Questions::new();
@@ -193,10 +186,34 @@ impl QueueCalls<'_> {
                 }
             }
         }
-        if activations.is_empty() { backlogs } else { self.ask_round(surveys, &activations, wait).await }
+        if activations.is_empty() {
+            return backlogs;
+        }
+        self.ask_round(surveys, &activations, wait).await;
+        self.node.ask_backlogs(all_positions(surveys)).await
     }
 
-    async fn ask_round(self, surveys: &mut [QueueSurvey], questions: &Questions, wait: Duration) -> Backlogs {
+    /// The same for the counts alone. It reads no message and makes no leader load a queue. So ages stay unknown, and
+    /// the delayed messages of a queue that is not loaded count as backlog.
+    pub(super) async fn count_surveys(self, surveys: &mut [QueueSurvey], wait: Duration) -> Backlogs {
+        self.add_progress_of_leaders(surveys, wait).await;
+        let partitions = all_positions(surveys).iter().map(|position| position.key()).collect();
+        Backlogs { logs: self.node.ask_committed(partitions).await.into_iter().collect(), ..Backlogs::default() }
+    }
+
+    /// Delivering writes nothing, so the store alone would count running jobs as backlog.
+    async fn add_progress_of_leaders(self, surveys: &mut [QueueSurvey], wait: Duration) {
+        let mut questions = Questions::new();
+        for (index, survey) in surveys.iter().enumerate() {
+            let call = AskProgress { queue: survey.queue.id, activates: false };
+            for leader in BTreeSet::from_iter(survey.partitions.iter().filter_map(|input| input.partition.leader())) {
+                questions.entry(leader).or_default().push(Question { index, call });
+            }
+        }
+        self.ask_round(surveys, &questions, wait).await;
+    }
+
+    async fn ask_round(self, surveys: &mut [QueueSurvey], questions: &Questions, wait: Duration) {
         let deadline = Instant::now() + wait;
         // Each leader has its own turns, so that a frozen one does not hide the queues of the others.
         let answers = join_all(questions.iter().map(|(leader, own)| self.ask_in_turns(leader, own, deadline))).await;
@@ -205,8 +222,6 @@ impl QueueCalls<'_> {
                 surveys[question.index].add_answer(leader, answer);
             }
         }
-        let positions = surveys.iter().flat_map(QueueSurvey::positions).collect();
-        self.node.ask_backlogs(positions).await
     }
 
     /// One answer for each question, in their order.
@@ -258,6 +273,10 @@ impl QueueCalls<'_> {
         }
         described
     }
+}
+
+fn all_positions(surveys: &[QueueSurvey]) -> BTreeSet<ReadPosition> {
+    surveys.iter().flat_map(QueueSurvey::positions).collect()
 }
 
 fn position(progress: &Progress, offset: Offset) -> ReadPosition {

@@ -97,9 +97,6 @@ function replace(content, drawn) {
     [...content.querySelectorAll(FOCUSABLE)].find((it) => nameOf(it) === focused)?.focus({ preventScroll: true });
 }
 
-/** A client without a login still gets the overview, whose refusal asks it to log in. @param {Visit["session"]} session */
-const lacksOverview = ({ name, may }) => Boolean(name) && !may.includes("ClusterStatus");
-
 let visit = new Visit();
 
 /** Shows the page that the address names, or `instead`. @param {() => any} [instead] */
@@ -109,7 +106,6 @@ async function show(instead) {
   let content;
   try {
     own.session = await get("session");
-    if (own.page === "overview" && lacksOverview(own.session)) own.page = "streams";
     content = await (instead ?? PAGES.get(own.page))(own);
   } catch (error) {
     content = error.status === 401 ? login(error.message) : [element("h1", {}, "No page"), note(error.message, "bad")];
@@ -120,7 +116,6 @@ async function show(instead) {
   document.getElementById("logout").hidden = !name;
   document.getElementById("login").hidden = Boolean(name) || mode === "open";
   for (const it of document.querySelectorAll("header nav a")) {
-    it.toggleAttribute("hidden", it.getAttribute("href") === address("overview") && lacksOverview(own.session));
     it.ariaCurrent = it.getAttribute("href") === address(PARENTS[own.page] ?? own.page) ? "page" : null;
   }
   document.querySelector("dialog")?.close();

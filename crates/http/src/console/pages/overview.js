@@ -23,8 +23,12 @@ const PLACES = {
 
 /** @param {import("./app.js").Visit} visit */
 export function overview(visit) {
-  const load = async () => draw(visit, ...(await Promise.all([get("overview"), get("v1/attention")])));
-  return [element("h1", {}, "Overview"), visit.refreshing(load)];
+  const { name, may } = visit.session;
+  // A client without a login asks for all, and the refusal tells it to log in.
+  const seesCluster = !name || may.includes("ClusterStatus");
+  const loadAll = async () => draw(visit, ...(await Promise.all([get("overview"), get("v1/attention")])));
+  const loadOwn = async () => [heading("Needs attention"), attentionList(visit, await get("v1/attention"))];
+  return [element("h1", {}, "Overview"), visit.refreshing(seesCluster ? loadAll : loadOwn)];
 }
 
 /** @param {import("./app.js").Visit} visit */

@@ -57,7 +57,7 @@ function figures({ messages: all, bytes, rates, groups }) {
   return cards(
     card("Messages, at most", count(all)),
     card("Size on disk", size(bytes)),
-    card("Rate", `${rate(rates[0] ?? 0)}/s`),
+    card("Rate", rates.length ? `${rate(rates[0])}/s` : "unknown"),
     card("Worst lag", groups.some((it) => it.lag == null) ? "unknown" : count(lag)),
   );
 }

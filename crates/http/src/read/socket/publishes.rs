@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, TryFutureExt as _};
-use liftbridge_broker::{Acked, Duplicate, PublishReply, Publisher, QueuedOutcome, ReplyQueue, Waiting};
+use liftbridge_broker::{Acked, Duplicate, PublishReply, Publisher, QueuedOutcome, ReplyQueue, StreamOutline, Waiting};
 use liftbridge_gate::{Delay, Pass, Protocol};
 use liftbridge_ingest_formats::JsonMessage;
 use liftbridge_types::{AckPolicy, Message};
@@ -37,6 +37,8 @@ struct Held {
 pub(super) struct Publishes<'a> {
     api: &'a Api,
     source: Arc<Source>,
+    /// That of the source, with the key hash of the latest frames.
+    stream: StreamOutline,
     name: Arc<str>,
     /// The partition in the URL.
     partition: Option<u32>,
@@ -63,6 +65,7 @@ impl<'a> Publishes<'a> {
         let mut pass = source.caller.gate.pass();
         Self {
             api,
+            stream: source.stream.clone(),
             name: source.stream.name.as_str().into(),
             publisher: Publisher::new(source.caller.broker.clone()),
             delay: pass.first_delay(),
@@ -160,6 +163,11 @@ impl<'a> Publishes<'a> {
         answers
     }
 
+    /// A socket can stay open for days, and must not go on with a hash that an operator has corrected.
+    pub(super) fn follow_key_hash(&mut self) {
+        self.stream.key_hash = self.source.caller.broker.reading().key_hash_of(&self.stream);
+    }
+
     /// Publishes the held message once it can be encoded. Says whether it has.
     fn poll_held(&mut self, context: &mut Context<'_>) -> bool {
         let held = self.held.as_mut().filter(|_| self.waiting.is_none());
@@ -189,7 +197,7 @@ impl<'a> Publishes<'a> {
         }
         let policy = written.ack.as_deref().map_or(Some(AckPolicy::All), ack_policy);
         let policy = policy.ok_or_else(|| Refusal::bad_parameter(format!("`ack` must be {ACK_POLICIES}")))?;
-        let (message, stream) = (encoded.map_or_else(|| written.into_message(), Ok).map_err(bad)?, &self.source.stream);
+        let (message, stream) = (encoded.map_or_else(|| written.into_message(), Ok).map_err(bad)?, &self.stream);
         let partition = partition.or_else(|| partition_of_key(&message, stream));
         let partition =
             partition.unwrap_or_else(|| *self.keyless_partition.get_or_insert_with(|| self.api.next_partition(stream)));

@@ -58,7 +58,7 @@ pub(super) const KEYS: &[Key] = &[
         Kind::OneOf(liftbridge_types::KeyHash::NAMES),
         "crc32",
         "How a key chooses its partition in the streams that clients create from now on. Kafka's Java client has \
-         `murmur2`.",
+         `murmur2`, which needs feature level 26.",
     ),
     works(
         "streams.auto.pause.time",

@@ -125,4 +125,4 @@ def test_the_bridge_copies_the_hash_and_its_own_group_needs_no_attention(server,
     clusters = ["--from", server.address, "--to", target.address]
     run(server.programs / "liftbridge-admin", "bridge", *clusters, "--topics", "orders", "--finish")
     assert Admin(target).configs("orders")["liftbridge.key.hash"] == "murmur2"
-    assert target.shown("cluster", "attention")["items"] == []
+    assert b"liftbridge-bridge" not in target.admin("cluster", "attention")

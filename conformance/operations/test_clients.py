@@ -71,9 +71,10 @@ def test_a_user_sees_its_own_clients_with_their_rates_and_refusals(new_server):
     scram = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-256"}
     ada = {"sasl.username": "ada", "sasl.password": "ada-secret-word", "client.id": "till"}
     producer = Producer({"bootstrap.servers": address} | scram | ada)
+    # One after the other, because the client closes the connection that has its first request.
     for topic in ["orders", "salaries"]:
         producer.produce(topic, b"x" * 100_000)
-    assert producer.flush(DEADLINE) == 0
+        assert producer.flush(DEADLINE) == 0
     tills = listed(server, "till")
     assert {it["user"] for it in tills} == {"ada"}
     assert "confluent-kafka-python" in tills[0]["library"]

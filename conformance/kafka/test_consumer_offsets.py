@@ -60,7 +60,9 @@ def test_an_offset_of_a_transaction_appears_with_its_commit(server):
     with closing(consumer(server, "billing")) as member:
         for offset, end in [(5, producer.abort_transaction), (6, producer.commit_transaction)]:
             producer.begin_transaction()
-            producer.send_offsets_to_transaction([TopicPartition("orders", 0, offset)], member.consumer_group_metadata())
+            producer.send_offsets_to_transaction(
+                [TopicPartition("orders", 0, offset)], member.consumer_group_metadata()
+            )
             assert positions(server) == {}
             end(DEADLINE)
     wait_until(lambda: positions(server) == {("billing", "orders"): 6}, "the committed offset")
@@ -110,8 +112,17 @@ def has_name(broker, name, **login):
 
 
 def formatted(broker, formatter):
-    options = ["--topic", TOPIC, "--from-beginning", "--timeout-ms", 5000, "--command-property=enable.auto.commit=false"]
-    output = tool("consumer.ConsoleConsumer", broker, *options, "--formatter", f"org.apache.kafka.tools.consumer.{formatter}")
+    options = [
+        "--topic",
+        TOPIC,
+        "--from-beginning",
+        "--timeout-ms",
+        5000,
+        "--command-property=enable.auto.commit=false",
+    ]
+    output = tool(
+        "consumer.ConsoleConsumer", broker, *options, "--formatter", f"org.apache.kafka.tools.consumer.{formatter}"
+    )
     return json.loads("[" + output.replace("}\n{", "}{").replace("}{", "},{") + "]")
 
 

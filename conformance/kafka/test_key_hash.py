@@ -118,11 +118,12 @@ def test_the_setting_of_the_server_counts_only_for_new_streams(server):
     wait_until(lambda: [hash_of(topic) for topic in new_topics] == ["murmur2"] * 3, "the stored hashes")
 
 
-def test_the_bridge_copies_the_hash_and_its_own_group_needs_no_attention(server, start_server):
+@pytest.mark.parametrize("way", [["--finish"], ["--append", "--once"]])
+def test_the_bridge_copies_the_hash_and_its_own_group_needs_no_attention(server, start_server, way):
     target = start_server()
     Admin(server).create("orders", 2, {"liftbridge.key.hash": "murmur2"})
     produce(server, "orders", ["tea"] * 3)
     clusters = ["--from", server.address, "--to", target.address]
-    run(server.programs / "liftbridge-admin", "bridge", *clusters, "--topics", "orders", "--finish")
+    run(server.programs / "liftbridge-admin", "bridge", *clusters, "--topics", "orders", *way)
     assert Admin(target).configs("orders")["liftbridge.key.hash"] == "murmur2"
     assert b"liftbridge-bridge" not in target.admin("cluster", "attention")

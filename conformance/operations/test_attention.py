@@ -79,7 +79,9 @@ def test_a_kafka_group_is_listed_only_while_it_has_no_members(new_server):
     publish(server, "orders", 5)
     server.admin("groups", "seek", "reports", "--kafka", "--stream", "orders", "--to", "offset:2")
     wait_until(lambda: texts(server) == ["Kafka group `reports` has no members, and 3 messages wait."], "the line")
-    with closing(Consumer({"bootstrap.servers": address, "group.id": "reports", "enable.auto.commit": False})) as member:
+    with closing(
+        Consumer({"bootstrap.servers": address, "group.id": "reports", "enable.auto.commit": False})
+    ) as member:
         member.subscribe(["orders"])
         assert member.poll(DEADLINE).offset() == 2
         wait_until(lambda: not any("no members" in text for text in texts(server)), "the member")
@@ -114,7 +116,16 @@ def test_after_a_minute_it_names_failing_jobs_and_a_stalled_group_but_no_healthy
     server.admin("groups", "seek", "stalled", "--kafka", "--stream", "orders", "--to", "offset:2")
     member("stalled", "earliest")
     member("from-the-end", "latest")
-    work = [server.programs / "liftbridge-admin", "--address", server.grpc, "queues", "work", "billing", "--exec", "false"]
+    work = [
+        server.programs / "liftbridge-admin",
+        "--address",
+        server.grpc,
+        "queues",
+        "work",
+        "billing",
+        "--exec",
+        "false",
+    ]
     worker = launch(work, tmp_path / "worker.log", "")
     cleanup.callback(worker.wait)
     cleanup.callback(worker.kill)

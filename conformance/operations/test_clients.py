@@ -46,7 +46,12 @@ def test_another_server_lists_and_closes_a_client_of_each_protocol(new_cluster, 
         server.configure({f"{name}.listen": address for name, address in addresses.items()})
     cluster.start()
     addresses |= {"grpc": cluster.c.grpc, "http": cluster.c.http}
-    names = {"http": (None, "probe/1"), "kafka": ("probe", None), "mqtt": ("probe", None), "nats": ("probe", "python 2.1")}
+    names = {
+        "http": (None, "probe/1"),
+        "kafka": ("probe", None),
+        "mqtt": ("probe", None),
+        "nats": ("probe", "python 2.1"),
+    }
     for protocol, greeting in GREETINGS.items():
         connection, address = connected(cleanup, addresses[protocol], greeting)
         [client] = [it for it in listed(cluster.a, address) if it["address"] == address]

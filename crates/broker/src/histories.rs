@@ -86,7 +86,7 @@ pub(crate) struct QueueAttention {
     pub(crate) losses: BTreeMap<u64, SeenLoss>,
 }
 
-/// The highest count of missed messages that a queue has had, and when this server first saw it.
+/// A queue's count of missed messages, and when this server last saw it grow.
 #[derive(Debug, Default)]
 pub(crate) struct SeenLoss {
     pub(crate) count: u64,

@@ -189,6 +189,9 @@ impl Bridge {
         if Trouble::only(found.topics)?.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
             let configs = topics::configs(source, name).await?;
             topics::create(target, (&copy, of_source.partitions.len()), &configs, !options.appends).await?;
+            if let Some(warning) = topics::follow_key_hash(target, &copy, &configs).await? {
+                self.shared.warn(warning);
+            }
         }
         let (of_target, configs) = (target.topic(&copy).await?, topics::configs(target, &copy).await?);
         let is_mirror = topics::is_mirror(&configs);

@@ -154,15 +154,33 @@ pub(crate) async fn grow(target: &Cluster, name: &str, partitions: usize) -> Res
 /// Gives a topic these configs of its source.
 pub(crate) async fn follow_configs(target: &Cluster, name: &str, of_source: &Configs) -> Result<(), Trouble> {
     let present = configs(target, name).await?;
-    // Only Liftbridge has a key hash, and Kafka would refuse it.
-    let key_hash = of_source.get_key_value(KeyHash::CONFIG).filter(|_| present.contains_key(KeyHash::CONFIG));
-    let changed = copied(of_source).chain(key_hash).filter(|(name, value)| present.get(*name) != Some(value));
+    let changed = copied(of_source).filter(|(name, value)| present.get(*name) != Some(value));
     let set = |(name, value): (&String, &String)| AlterableConfig {
         name: name.clone(),
         config_operation: SET,
         value: Some(value.clone()),
     };
     alter(target, name, changed.map(set).collect()).await
+}
+
+/// Gives a topic the key hash of its source, if both are in Liftbridge. Returns a warning if the target refuses it, as
+/// it does during an upgrade. That must not stop the copying.
+pub(crate) async fn follow_key_hash(
+    target: &Cluster,
+    name: &str,
+    of_source: &Configs,
+) -> Result<Option<String>, Trouble> {
+    let Some(hash) = of_source.get(KeyHash::CONFIG) else { return Ok(None) };
+    if configs(target, name).await?.get(KeyHash::CONFIG).is_none_or(|present| present == hash) {
+        return Ok(None);
+    }
+    let config = AlterableConfig { name: KeyHash::CONFIG.to_owned(), config_operation: SET, value: Some(hash.clone()) };
+    match alter(target, name, vec![config]).await {
+        Err(trouble) if trouble.code == Some(ErrorCode::INVALID_CONFIG) => {
+            Ok(Some(format!("{trouble}: give it `--key-hash {hash}` later")))
+        }
+        altered => altered.map(|()| None),
+    }
 }
 
 /// Lets producers write to a mirror.

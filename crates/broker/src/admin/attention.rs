@@ -28,21 +28,16 @@ struct Group {
 }
 
 impl Group {
-    fn add(&mut self, lag: &GroupLag) {
+    fn add(&mut self, lag: &GroupLag, missed: u64) {
         let state = &mut self.state;
         state.waiting = state.waiting.saturating_add(lag.known_messages().unwrap_or(0));
         state.is_beyond_end |= lag.is_beyond_end;
-        state.missed = state.missed.saturating_add(missed_offsets(lag));
+        state.missed = state.missed.saturating_add(missed);
         if lag.known_messages() != Some(0) && (lag.behind_for > state.waited || self.slowest_stream.is_none()) {
             state.waited = lag.behind_for;
             self.slowest_stream = Some(lag.stream.clone());
         }
     }
-}
-
-/// A single offset does not count: a group that has read all of a transaction stands before its marker.
-fn missed_offsets(lag: &GroupLag) -> u64 {
-    lag.position.map(|position| lag.start.since(position)).filter(|count| *count > 1).unwrap_or(0)
 }
 
 impl AdminCalls<'_> {
@@ -129,7 +124,7 @@ impl AdminCalls<'_> {
 
         let mut groups = BTreeMap::<Reader, Group>::new();
         let is_listed = |lag: &&GroupLag| {
-            let is_unusual = lag.known_messages() != Some(0) || missed_offsets(lag) > 0;
+            let is_unusual = lag.known_messages() != Some(0) || self.missed_offsets(lag) > 0;
             is_unusual && !(lag.is_kafka && lag.group.starts_with(BRIDGE_GROUP_PREFIX))
         };
         let lags = reports.iter().flat_map(|report| &report.lags).filter(is_listed);
@@ -140,7 +135,7 @@ impl AdminCalls<'_> {
                 continue;
             }
             let group = groups.entry(reader.clone()).or_default();
-            group.add(lag);
+            group.add(lag, self.missed_offsets(lag));
             let stream = self.node.replicas.streams.get(lag.stream.as_str());
             let reading = stream.map(|stream| Reading { stream: stream.id, reader });
             group.has_advanced |=
@@ -158,6 +153,13 @@ impl AdminCalls<'_> {
             Some(kind.item(reader.name(), format!("{title} `{}` {complaint}{place}.", reader.name())))
         };
         groups.into_iter().filter_map(item).collect()
+    }
+
+    /// A single offset does not count: a group that has read all of a transaction stands before its marker.
+    fn missed_offsets(self, lag: &GroupLag) -> u64 {
+        let removed = lag.position.map(|position| position..lag.start).filter(|offsets| !offsets.is_empty());
+        let count = removed.map(|offsets| self.node.count_of(lag.stream.as_str(), lag.partition, &offsets));
+        count.filter(|count| *count > 1).unwrap_or(0)
     }
 
     /// What only this server knows.

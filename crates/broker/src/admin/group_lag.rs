@@ -151,8 +151,10 @@ impl AdminCalls<'_> {
         let Found { positions, is_partial, .. } = self.find_positions().await;
         let logs = BTreeMap::from_iter(self.node.ask_committed(positions.iter().map(Position::key).collect()).await);
         // One server has all positions of a Kafka group, but those of the other groups are spread.
-        let cut_group = positions.get(POSITIONS_MAX - 1).map(|last| &last.group);
-        let lacks_spread_positions = is_partial || cut_group.is_some() || !self.has_coordinators_of_positions();
+        let cut_at = positions.get(POSITIONS_MAX - 1);
+        let lacks_spread_positions =
+            is_partial || cut_at.is_some_and(|last| !last.is_kafka) || !self.has_coordinators_of_positions();
+        let cut_group = cut_at.map(|last| &last.group);
         for position @ Position { group, is_kafka, stream, partition, next } in &positions {
             let is_whole = (*is_kafka || !lacks_spread_positions) && cut_group != Some(group);
             let log = logs.get(&position.key()).filter(|_| is_whole);

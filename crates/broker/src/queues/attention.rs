@@ -17,7 +17,7 @@ use crate::samples::{Reader, Reading};
 const FRESH_FOR: Duration = Duration::from_secs(2);
 /// How long all queues together may count dead letters. The next look goes on with the others.
 const COUNTING_TIME_MAX: Duration = Duration::from_secs(1);
-/// A queue's count of missed messages never falls, so it is listed only for this long after it has grown.
+/// A queue keeps its count of missed messages, so that is listed only for this long after it has grown.
 const LOSS_LISTED_FOR: Duration = Duration::from_hours(24);
 
 impl QueueCalls<'_> {
@@ -33,7 +33,7 @@ impl QueueCalls<'_> {
         let deadline = Instant::now() + COUNTING_TIME_MAX;
         for described in &queues {
             let name = &described.queue.name;
-            let missed = recent_loss(described, latest.losses.entry(described.queue.id).or_default(), clock.elapsed());
+            let missed = self.recent_loss(described, latest.losses.entry(described.queue.id).or_default());
             found.items.extend(self.backlog_attention(described, missed));
             found.is_partial |= described.partitions.iter().any(|partition| !partition.is_current);
             let counting = timeout_at(deadline, self.update_letter_count(described, &mut latest.letters));
@@ -54,10 +54,8 @@ impl QueueCalls<'_> {
         let queue = &described.queue;
         let name = &queue.name;
         let is_deserted = !queue.settings().reports && !described.lacks_workers && described.workers.is_empty();
-        // An operator knows of a pause. A mirror's jobs are done in its source, unless there are workers here.
-        let is_due = |stream: &str| {
-            !queue.settings().is_paused && !self.is_held(queue, stream) && !(is_deserted && self.is_mirror(stream))
-        };
+        // An operator knows of a pause.
+        let is_due = |stream: &str| !queue.settings().is_paused && !self.is_done_elsewhere(described, stream);
         let partitions = described.partitions.iter().filter(|it| is_due(it.stream.as_str()));
         let mut state = ReaderState { is_deserted, missed, ..ReaderState::default() };
         let mut cause = None;
@@ -65,7 +63,8 @@ impl QueueCalls<'_> {
             let progress = &partition.progress;
             state.waiting = state.waiting.saturating_add(partition.backlog.unwrap_or(0)) + progress.waiting;
             state.waited = state.waited.max(partition.backlog_age.unwrap_or_default());
-            if progress.waiting > 0 {
+            // The time also counts jobs that run, and those may take long.
+            if progress.waiting > 0 && progress.in_flight == 0 {
                 state.waited = state.waited.max(partition.pending_for);
             }
             state.is_beyond_end |= partition.is_current && partition.backlog.is_none() && progress.trouble.is_some();
@@ -80,6 +79,22 @@ impl QueueCalls<'_> {
         Some(AttentionKind::Queue.item(name, format!("Queue `{name}` {complaint}{cause}.")))
     }
 
+    /// The messages that a queue has missed so far, or 0 if it has missed none lately.
+    fn recent_loss(self, described: &DescribedQueue, seen: &mut SeenLoss) -> u64 {
+        let now = self.node.replicas.clock.elapsed();
+        let own = described.partitions.iter().filter(|it| !self.is_done_elsewhere(described, it.stream.as_str()));
+        let count = own.map(|it| it.progress.head.totals.missed).sum();
+        if count > std::mem::replace(&mut seen.count, count) {
+            seen.at = now;
+        }
+        if now.saturating_sub(seen.at) < LOSS_LISTED_FOR { count } else { 0 }
+    }
+
+    /// A mirror's jobs are done in its source, unless there are workers here.
+    fn is_done_elsewhere(self, described: &DescribedQueue, stream: &str) -> bool {
+        self.is_held(&described.queue, stream) || described.workers.is_empty() && self.is_mirror(stream)
+    }
+
     /// If it fails, the earlier count stays.
     async fn update_letter_count(
         self,
@@ -91,16 +106,9 @@ impl QueueCalls<'_> {
         if made_count > 0 {
             let latest = self.count_letters(queue, made_count, counted.get(&queue.id)).await?;
             counted.insert(queue.id, latest);
+        } else {
+            counted.remove(&queue.id);
         }
         Ok(())
     }
-}
-
-/// The messages that a queue has missed so far, or 0 if it has missed none lately.
-fn recent_loss(described: &DescribedQueue, seen: &mut SeenLoss, now: Duration) -> u64 {
-    let count = described.partitions.iter().map(|it| it.progress.head.totals.missed).sum();
-    if count > seen.count {
-        *seen = SeenLoss { count, at: now };
-    }
-    if now.saturating_sub(seen.at) < LOSS_LISTED_FOR { count } else { 0 }
 }

@@ -78,6 +78,9 @@ async fn release_configs(shared: &Shared, Route { source, target, .. }: &Route) 
     let of_source = topics::configs(&shared.source, source).await?;
     let held_back = topics::held_back(&of_source, &topics::configs(&shared.target, target).await?);
     if !shared.options.appends {
+        if let Some(warning) = topics::follow_key_hash(&shared.target, target, &of_source).await? {
+            shared.warn(warning);
+        }
         return topics::follow_configs(&shared.target, target, &held_back).await;
     }
     for (name, value) in held_back {

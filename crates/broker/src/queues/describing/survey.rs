@@ -265,7 +265,8 @@ impl QueueCalls<'_> {
                 if progress.trouble.is_none() {
                     progress.trouble = survey.log_trouble(&progress, log, backlogs);
                 }
-                progress.head.totals.missed += log.start.since(head.offset);
+                let removed = head.offset..log.start.max(head.offset);
+                progress.head.totals.missed += self.node.count_of(stream.as_str(), head.partition, &removed);
                 progress.oldest = progress.oldest.max(log.start);
             }
             let is_current = survey.has_answer_about(input);

@@ -2,16 +2,19 @@
 //!
 //! The reference is the build that `--other-server` names, or else this one without a history. The list of clients
 //! cannot be turned off, so only an earlier build shows its cost.
+//!
+//! The speed of a machine drifts by more than the bound, so the servers take short turns. Two processes of one build
+//! can differ for as long as they run, so each round has a new pair, and each side is started first in every other one.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use liftbridge_client::{AckPolicy, Client, GroupSeek, LogPosition, NewStream, QueueChanges, Record};
+use liftbridge_client::{AckPolicy, Client, GroupSeek, LogPosition, NewStream, QueueChanges, Record, StreamProducer};
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 
-use crate::figures::{median, per_second};
+use crate::figures::{median, per_second, to_f64};
 use crate::noop_server::VALUE;
 use crate::process::ServerProcess;
 use crate::table::{Bound, Row, Unit};
@@ -24,21 +27,40 @@ const GROUPS: [&str; 3] = ["billing", "reports", "search"];
 const IDLE_CONNECTIONS: usize = 200;
 /// What a stream gets before the publisher waits for the acks.
 const BURST: u64 = 500;
-/// A round is as long as the interval of the samples, so it has one.
-const ROUND_TIME: Duration = Duration::from_secs(10);
+/// Both sides together publish for as long as two samples take.
+const TURNS: usize = 20;
+const TURN_TIME: Duration = Duration::from_millis(500);
 const RETENTION: &str =
     "streams.retention.max.bytes: 2MiB\nstreams.segment.max.bytes: 1MiB\nstreams.cleaner.interval: 10s\n";
 
 /// One of the two servers.
 struct Side {
     server: ServerProcess,
-    client: Client,
-    streams: Vec<String>,
+    producers: Vec<StreamProducer>,
     _idle_connections: Vec<TcpStream>,
     _directory: TempDir,
 }
 
-/// Measures publishing, and the processor time of the idle server.
+/// What a side has done in a round.
+#[derive(Clone, Copy, Default)]
+struct Work {
+    messages: u64,
+    publishing_time: Duration,
+    /// It includes the turns of the other side, in which this one takes samples too.
+    processor_time: Duration,
+}
+
+impl Work {
+    fn rate(self) -> f64 {
+        per_second(self.messages, self.publishing_time)
+    }
+
+    fn busy_micros(self) -> f64 {
+        self.processor_time.as_secs_f64() * 1e6 / to_f64(self.messages)
+    }
+}
+
+/// Measures the rate of a publisher, and the server's processor time for each message.
 ///
 /// # Errors
 /// If a server does not start, or refuses a request.
@@ -46,36 +68,47 @@ pub fn measure(scale: &Scale, other: Option<&Path>) -> Result<Vec<Row>, Failure>
     let runtime = Runtime::new()?;
     let program = directory::binaries()?.join("liftbridged");
     let start = |program, settings| runtime.block_on(Side::start(program, settings, scale.led_partitions));
-    let sides =
-        [start(&program, "")?, other.map_or_else(|| start(&program, "limits.history.bytes: 0"), |it| start(it, ""))?];
-    let round_time = ROUND_TIME.min(scale.idle_time);
-    let mut rates = [Vec::new(), Vec::new()];
-    // The first round creates the files, and does not count.
-    for number in 0..=scale.rounds.max(1) {
-        for side in [number % 2, 1 - number % 2] {
-            let rate = runtime.block_on(sides[side].publish_for(round_time))?;
-            rates[side].extend((number > 0).then_some(rate));
-        }
+    let start_reference = || other.map_or_else(|| start(&program, "limits.history.bytes: 0"), |it| start(it, ""));
+    let mut rounds = Vec::new();
+    for number in 0..scale.rounds.max(1) {
+        let sides = if number % 2 == 0 {
+            [start(&program, "")?, start_reference()?]
+        } else {
+            let reference = start_reference()?;
+            [start(&program, "")?, reference]
+        };
+        let [ours, reference] = runtime.block_on(take_turns(&sides))?;
+        eprintln!("round {number}: {:.3} of the reference's rate", ours.rate() / reference.rate());
+        rounds.push([ours, reference]);
     }
-    // The speed of a machine drifts by more than the bound, so each round counts against its neighbour.
-    let ratio = median(rates[0].iter().zip(&rates[1]).map(|(ours, reference)| ours / reference).collect());
-    let reference = median(rates[1].clone());
-    let [idle, idle_reference] = idle_percents(&sides, 3 * scale.idle_time)?;
+    let row = |name: String, figure: fn(Work) -> f64, unit| {
+        let reference = median(rounds.iter().map(|[_, reference]| figure(*reference)).collect());
+        let ratio = median(rounds.iter().map(|[ours, reference]| figure(*ours) / figure(*reference)).collect());
+        Row::new(name, reference * ratio, unit).beside(reference)
+    };
     let name = format!("history: {} partitions with {} groups and a queue", scale.led_partitions, GROUPS.len());
     Ok(vec![
-        Row::new(&name, reference * ratio, Unit::MessagesPerSecond).beside(reference).bound(BOUND),
-        Row::new(format!("{name}, idle, of one processor"), idle, Unit::Percent).beside(idle_reference),
+        row(name.clone(), Work::rate, Unit::MessagesPerSecond).bound(BOUND),
+        row(format!("{name}, server's processor time"), Work::busy_micros, Unit::Microseconds),
     ])
 }
 
-/// It waits first, until the servers have synced and cleaned what they got.
-fn idle_percents(sides: &[Side; 2], time: Duration) -> Result<[f64; 2], Failure> {
-    let processor_times = || Ok::<_, Failure>([sides[0].server.processor_time()?, sides[1].server.processor_time()?]);
-    std::thread::sleep(time);
-    let before = processor_times()?;
-    std::thread::sleep(time);
-    let after = processor_times()?;
-    Ok([0, 1].map(|side| 100.0 * after[side].saturating_sub(before[side]).div_duration_f64(time)))
+async fn take_turns(sides: &[Side; 2]) -> Result<[Work; 2], Failure> {
+    // The first turn creates the files, and does not count.
+    for side in sides {
+        side.take_turn(&mut Work::default()).await?;
+    }
+    let before = [sides[0].server.processor_time()?, sides[1].server.processor_time()?];
+    let mut work = [Work::default(); 2];
+    for number in 0..TURNS {
+        for side in [number % 2, 1 - number % 2] {
+            sides[side].take_turn(&mut work[side]).await?;
+        }
+    }
+    for side in [0, 1] {
+        work[side].processor_time = sides[side].server.processor_time()?.saturating_sub(before[side]);
+    }
+    Ok(work)
 }
 
 impl Side {
@@ -96,29 +129,29 @@ impl Side {
         for _ in 0..IDLE_CONNECTIONS {
             idle_connections.push(TcpStream::connect(server.kafka_address()?).await?);
         }
-        Ok(Self { server, client, streams, _idle_connections: idle_connections, _directory: directory })
+        let mut producers = Vec::new();
+        for stream in &streams {
+            producers.push(client.producer_for(stream).ack(AckPolicy::Leader).build().await?);
+        }
+        Ok(Self { server, producers, _idle_connections: idle_connections, _directory: directory })
     }
 
-    /// Publishes to all partitions, and returns the messages per second.
-    async fn publish_for(&self, time: Duration) -> Result<f64, Failure> {
-        let mut producers = Vec::new();
-        for stream in &self.streams {
-            producers.push(self.client.producer_for(stream).ack(AckPolicy::Leader).build().await?);
-        }
+    /// Publishes to all partitions, and adds that to `work`.
+    async fn take_turn(&self, work: &mut Work) -> Result<(), Failure> {
         let start = Instant::now();
-        let mut count = 0;
-        while start.elapsed() < time {
+        while start.elapsed() < TURN_TIME {
             let mut acks = Vec::new();
-            for producer in &producers {
+            for producer in &self.producers {
                 for key in (0..BURST).map(u64::to_be_bytes) {
                     acks.push(producer.send(Record::new(&VALUE).key(&key)).await?);
                 }
             }
             for ack in acks {
                 ack.await?;
-                count += 1;
+                work.messages += 1;
             }
         }
-        Ok(per_second(count, start.elapsed()))
+        work.publishing_time += start.elapsed();
+        Ok(())
     }
 }

@@ -62,6 +62,7 @@ mod error;
 mod groups;
 mod idempotence;
 mod kafka_groups;
+mod key_hashes;
 mod limits;
 mod links;
 mod master_keys;

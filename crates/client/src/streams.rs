@@ -8,8 +8,7 @@ use std::time::Duration;
 use liftbridge_proto::api as wire;
 use liftbridge_proto::v1::{self as wire_v1, AlterStreamRequest, StreamSettingsRequest};
 use liftbridge_types::{
-    AppliedSetting, DescribedSetting, KeyHash, PartitionId, SettingDefinition, SettingOverrides, StreamSetting,
-    TopicConfigs,
+    AppliedSetting, DescribedSetting, PartitionId, SettingDefinition, SettingOverrides, StreamSetting,
 };
 use tonic::Code;
 
@@ -21,7 +20,6 @@ use crate::cluster::{AdminClient, ApiClient, OperationsClient, PartitionInfo, Re
 use crate::convert;
 use crate::error::{CallError, ChangeStreamError, CreateStreamError, PartitionInfoError, PartitionName, RouteError};
 use crate::retry::RetryFor;
-use crate::schemas::CheckChanges;
 
 impl Client {
     /// Creates a stream. The client repeats the request while brokers are unavailable. So after an outage,
@@ -62,30 +60,6 @@ impl Client {
             .router()
             .call_any(request, |mut admin: AdminClient, request| async move { admin.alter_stream(request).await });
         call.await.map(|_| ()).map_err(|error| change_error(name, &Partitions::All, error))
-    }
-
-    /// Sets how the keys of a stream choose their partitions. Stored messages stay where they are. Other clients follow
-    /// within five seconds, but a [`StreamProducer`](crate::StreamProducer) keeps the hash that it was built with.
-    ///
-    /// # Errors
-    /// When there is no such stream, the cluster is below feature level 26, or no broker answers.
-    pub async fn set_key_hash(&self, name: &str, hash: KeyHash) -> Result<(), CallError> {
-        let configs = TopicConfigs::from_iter([(KeyHash::CONFIG.to_owned(), hash.name().to_owned())]);
-        self.set_check(wire_v1::set_check_request::Stream::Name(name.to_owned()), CheckChanges::of_configs(&configs))
-            .await?;
-        self.router().cache().forget_stream(name);
-        Ok(())
-    }
-
-    /// Says what is wrong if the newest keys of a stream are not where its [`KeyHash`] puts them. A
-    /// message [by key](crate::Outgoing::by_key) may then miss the partition that has the older ones of its key.
-    ///
-    /// # Errors
-    /// When no broker answers. An older server answers with [`Code::Unimplemented`].
-    pub async fn check_keys(&self, stream: &str) -> Result<Option<String>, CallError> {
-        let request = wire_v1::CheckKeysRequest { stream: stream.to_owned() };
-        let call = |mut it: OperationsClient, request| async move { it.check_keys(request).await };
-        self.router().call_any(request, call).await.map(|(checked, _)| checked.warning)
     }
 
     /// The replicas that HTTP and the command line give a new stream: three, or one on every server of a smaller

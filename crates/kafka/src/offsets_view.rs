@@ -5,32 +5,17 @@
 
 use std::sync::Arc;
 
-use liftbridge_auth::{Action, Authorized};
+use liftbridge_auth::Action;
 use liftbridge_broker::AgreedStream;
 use liftbridge_commitlog::BATCH_BYTES_MAX;
 use liftbridge_commitlog::kafka::{KafkaBatch, KafkaBatchError, KafkaHead, KafkaWriter};
 use liftbridge_gate::Need;
 use liftbridge_groups::kafka::{Committed, OffsetsReader, OffsetsRecord};
-use liftbridge_types::{KAFKA_GROUPS, StreamId, StreamName};
+use liftbridge_types::{KAFKA_GROUPS, StreamName};
 
 use crate::failure::Failure;
 use crate::session::Client;
-
-pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
-/// Tells the id of the view from that of its stream. The ids of streams count the changes of the metadata, and never
-/// get this far.
-const VIEW_ID_BIT: u64 = 1 << 62;
-
-/// The stream that a client may read for a topic.
-pub(crate) struct Source {
-    pub(crate) admitted: Authorized<()>,
-    pub(crate) stream: String,
-    pub(crate) is_view: bool,
-}
-
-pub(crate) fn is_view_id(id: StreamId) -> bool {
-    id.get() & VIEW_ID_BIT != 0
-}
+use crate::topics::{OFFSETS_TOPIC, Source, is_view_id, view_id_of};
 
 impl Client {
     /// A real stream of that name comes first, and a rule can deny the view.
@@ -46,7 +31,7 @@ impl Client {
             return self.broker().kafka().stream(name);
         }
         let groups = self.broker().kafka().groups_stream()?;
-        let id = StreamId::new(groups.id.get() | VIEW_ID_BIT);
+        let id = view_id_of(groups.id);
         Some(Arc::new(AgreedStream { id, name: StreamName::new(name).ok()?, ..AgreedStream::clone(&groups) }))
     }
 

@@ -24,9 +24,8 @@ use crate::context::Context;
 use crate::epochs::{HIGHEST_EPOCH, fixed_epoch_for};
 use crate::failure::Failure;
 use crate::name_pattern::NamePattern;
-use crate::offsets_view::{OFFSETS_TOPIC, is_view_id};
 use crate::supported_apis::SupportedApis;
-use crate::topics::{Nodes, topic_name};
+use crate::topics::{Nodes, OFFSETS_TOPIC, is_view_id, topic_name};
 use sasl::Sasl;
 
 /// Every client that has logged in has this right. An anonymous client has it only if a rule gives it anything.

@@ -1,11 +1,11 @@
 //! The names of topics, and the numbers of servers.
 
+use liftbridge_auth::Authorized;
 use liftbridge_broker::KafkaNode;
 use liftbridge_kafka_codec::ErrorCode;
-use liftbridge_types::{BrokerId, HostPort, NAME_BYTES_MAX, StreamName};
+use liftbridge_types::{BrokerId, HostPort, NAME_BYTES_MAX, StreamId, StreamName};
 
 use crate::failure::Failure;
-use crate::offsets_view::OFFSETS_TOPIC;
 
 /// The stream name of a topic. Streams may have other characters, and Kafka's clients do not see those streams.
 pub(crate) fn topic_name(name: &str) -> Result<StreamName, Failure> {
@@ -14,6 +14,26 @@ pub(crate) fn topic_name(name: &str) -> Result<StreamName, Failure> {
         let text = format!("the name of a topic has 1 to {NAME_BYTES_MAX} letters, digits, `.`, `_` or `-`");
         Failure::new(ErrorCode::INVALID_TOPIC_EXCEPTION, text)
     })
+}
+
+pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+/// Tells the id of that view from the id of its stream. The ids of streams count the changes of the metadata, and never
+/// get this far.
+const VIEW_ID_BIT: u64 = 1 << 62;
+
+/// The stream that a client may read for a topic.
+pub(crate) struct Source {
+    pub(crate) admitted: Authorized<()>,
+    pub(crate) stream: String,
+    pub(crate) is_view: bool,
+}
+
+pub(crate) fn view_id_of(stream: StreamId) -> StreamId {
+    StreamId::new(stream.get() | VIEW_ID_BIT)
+}
+
+pub(crate) fn is_view_id(id: StreamId) -> bool {
+    id.get() & VIEW_ID_BIT != 0
 }
 
 /// Refuses to create or write one of Kafka's own topics. A monitor would read it, and find no groups and no error.

@@ -23,9 +23,9 @@ use super::list_offsets::{isolated, under_epoch};
 use crate::epochs::NO_EPOCH;
 use crate::failure::Failure;
 use crate::gaps::{past_gaps, shown_end};
-use crate::offsets_view::Source;
 use crate::session::Client;
 use crate::topic_ids::TopicRole;
+use crate::topics::Source;
 
 /// The most bytes of batches in one response, apart from a single larger batch. Most clients ask for as much.
 const RESPONSE_BYTES_MAX: usize = 50 * 1024 * 1024;

@@ -412,6 +412,8 @@ def test_the_new_pages_are_accessible_in_both_themes_and_fit_a_phone(user, site)
         "servers": ("cluster?tab=settings&only=different", "clustering.server.id"),
     }
     for name, (place, text) in places.items():
+        # A phone has no row of column titles: each cell shows its own.
+        tab.set_viewport_size({"width": 1280, "height": 760})
         tab.goto(f"{site.url}/console/#{place}")
         user.sees(text)
         for scheme, width in [("light", 1280), ("dark", 1280), ("light", 390)]:

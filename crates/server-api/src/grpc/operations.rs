@@ -65,6 +65,7 @@ impl ApiService {
         &self,
         Call { caller, request }: Call<v1::CheckKeysRequest>,
     ) -> Result<v1::CheckKeysResponse, Status> {
+        ask(&caller, Need::on_cluster(Action::FetchMetadata))?;
         Ok(v1::CheckKeysResponse { warning: caller.key_warning(&self.broker, &request.get_ref().stream).await })
     }
 

@@ -29,7 +29,7 @@ impl Protocol for Http {
             console_calls(&read(format!("{SOURCES}/console/changes.rs")), "POST"),
             matched_paths(&function("admin.rs", "answer"), "/console/api/v1"),
             matched_paths(&function("admin.rs", "answer_about_queues"), "/console/api/v1"),
-            matched_paths(&function("admin.rs", "answer_about_queues"), "/console/api/v1"),
+            matched_paths(&function("admin.rs", "answer_about_cluster"), "/console/api/v1"),
             matched_paths(&function("registry.rs", "route"), ""),
         ];
         lists.into_iter().flatten().collect()

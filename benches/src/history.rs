@@ -4,7 +4,7 @@
 //! cannot be turned off, so only an earlier build shows its cost.
 //!
 //! The speed of a machine drifts by more than the bound, so the servers take short turns. Two processes of one build
-//! can differ for as long as they run, so each round has a new pair, and each side is started first in every other one.
+//! can differ for as long as they run, so each round has a new pair, and each side comes first in every other one.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -29,6 +29,8 @@ const IDLE_CONNECTIONS: usize = 200;
 const BURST: u64 = 500;
 /// Both sides together publish for as long as two samples take.
 const TURNS: usize = 20;
+/// These create and sync the files, and do not count.
+const WARM_UP_TURNS: usize = 3;
 const TURN_TIME: Duration = Duration::from_millis(500);
 const RETENTION: &str =
     "streams.retention.max.bytes: 2MiB\nstreams.segment.max.bytes: 1MiB\nstreams.cleaner.interval: 10s\n";
@@ -71,13 +73,12 @@ pub fn measure(scale: &Scale, other: Option<&Path>) -> Result<Vec<Row>, Failure>
     let start_reference = || other.map_or_else(|| start(&program, "limits.history.bytes: 0"), |it| start(it, ""));
     let mut rounds = Vec::new();
     for number in 0..scale.rounds.max(1) {
-        let sides = if number % 2 == 0 {
-            [start(&program, "")?, start_reference()?]
+        let [ours, reference] = if number % 2 == 0 {
+            runtime.block_on(take_turns(&[start(&program, "")?, start_reference()?]))?
         } else {
-            let reference = start_reference()?;
-            [start(&program, "")?, reference]
+            let [reference, ours] = runtime.block_on(take_turns(&[start_reference()?, start(&program, "")?]))?;
+            [ours, reference]
         };
-        let [ours, reference] = runtime.block_on(take_turns(&sides))?;
         eprintln!("round {number}: {:.3} of the reference's rate", ours.rate() / reference.rate());
         rounds.push([ours, reference]);
     }
@@ -94,8 +95,7 @@ pub fn measure(scale: &Scale, other: Option<&Path>) -> Result<Vec<Row>, Failure>
 }
 
 async fn take_turns(sides: &[Side; 2]) -> Result<[Work; 2], Failure> {
-    // The first turn creates the files, and does not count.
-    for side in sides {
+    for side in sides.iter().cycle().take(2 * WARM_UP_TURNS) {
         side.take_turn(&mut Work::default()).await?;
     }
     let before = [sides[0].server.processor_time()?, sides[1].server.processor_time()?];

@@ -22,8 +22,7 @@ impl QueueCalls<'_> {
     /// Measures the queues whose states are kept here, for the next scrape.
     #[boxed]
     pub async fn measure(self) {
-        let mut surveys = Vec::new();
-        let _ = timeout(STEP_TIMEOUT, self.add_stored_surveys(&mut surveys)).await;
+        let mut surveys = self.local_surveys().await;
         let backlogs = self.complete_surveys(&mut surveys, STEP_TIMEOUT).await;
 
         let mut measured = Vec::new();
@@ -49,8 +48,7 @@ impl QueueCalls<'_> {
     /// The queues whose states are kept here, with only the troubles of their leaders.
     #[boxed]
     pub(crate) async fn describe_kept(self) -> Vec<DescribedQueue> {
-        let mut surveys = Vec::new();
-        let _ = timeout(STEP_TIMEOUT, self.add_stored_surveys(&mut surveys)).await;
+        let mut surveys = self.local_surveys().await;
         let backlogs = self.complete_surveys(&mut surveys, STEP_TIMEOUT).await;
         self.described_queues(&surveys, &backlogs)
     }
@@ -58,8 +56,7 @@ impl QueueCalls<'_> {
     /// The same with only [their counts](Self::count_surveys).
     #[boxed]
     pub(crate) async fn count_kept(self) -> Vec<DescribedQueue> {
-        let mut surveys = Vec::new();
-        let _ = timeout(STEP_TIMEOUT, self.add_stored_surveys(&mut surveys)).await;
+        let mut surveys = self.local_surveys().await;
         let backlogs = self.count_surveys(&mut surveys, STEP_TIMEOUT).await;
         self.described_queues(&surveys, &backlogs)
     }
@@ -79,6 +76,13 @@ impl QueueCalls<'_> {
             troubles: survey.troubles(),
         };
         surveys.iter().map(describe).collect()
+    }
+
+    /// The queues of the local stores that answer in time.
+    async fn local_surveys(self) -> Vec<QueueSurvey> {
+        let mut surveys = Vec::new();
+        let _ = timeout(STEP_TIMEOUT, self.add_stored_surveys(&mut surveys)).await;
+        surveys
     }
 
     /// Adds the queues of each local store. If the caller stops waiting, it has those of the stores that have answered.

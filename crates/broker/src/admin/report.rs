@@ -31,7 +31,8 @@ impl AdminCalls<'_> {
     /// its state and its clients, because it leads nothing. The caller must leave out what its client may not see.
     #[boxed]
     pub async fn survey(self, _request: &Authorized<()>, topic: ReportTopic) -> Vec<(BrokerId, Reported)> {
-        let (member, asks_all) = (&self.node.member, matches!(topic, ReportTopic::Server | ReportTopic::Clients(_)));
+        let member = &self.node.member;
+        let asks_all = matches!(topic, ReportTopic::Server | ReportTopic::Clients(_));
         let ids: Vec<BrokerId> = {
             let state = member.metadata.state();
             let asked = state.brokers().iter().filter(|(id, broker)| asks_all || !broker.fenced || **id == member.id);

@@ -197,7 +197,8 @@ impl<'a> Publishes<'a> {
         }
         let policy = written.ack.as_deref().map_or(Some(AckPolicy::All), ack_policy);
         let policy = policy.ok_or_else(|| Refusal::bad_parameter(format!("`ack` must be {ACK_POLICIES}")))?;
-        let (message, stream) = (encoded.map_or_else(|| written.into_message(), Ok).map_err(bad)?, &self.stream);
+        let message = encoded.map_or_else(|| written.into_message(), Ok).map_err(bad)?;
+        let stream = &self.stream;
         let partition = partition.or_else(|| partition_of_key(&message, stream));
         let partition =
             partition.unwrap_or_else(|| *self.keyless_partition.get_or_insert_with(|| self.api.next_partition(stream)));

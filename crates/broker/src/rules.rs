@@ -9,6 +9,7 @@ mod healing;
 pub(crate) mod kept_copies;
 mod proposing;
 mod registering;
+mod returning;
 mod session;
 pub(crate) mod tombstones;
 
@@ -18,4 +19,5 @@ pub(crate) use flapping::Outages;
 pub(crate) use healing::{DuePlan, Healing};
 pub(crate) use proposing::{AfterAttempt, Attempts, Proposer, no_controller, proposer};
 pub(crate) use registering::{Registration, RegistrationStep};
+pub(crate) use returning::Handovers;
 pub(crate) use session::{REMOVED, Session, SessionChange};

@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use liftbridge_boxed::boxed;
-use liftbridge_metadata_raft::{Command, LogIndex, MoveLeader, Part, ProposeError};
+use liftbridge_metadata_raft::{ClusterState, Command, LogIndex, MoveLeader, Part, ProposeError};
 use tokio::time::{Instant, timeout};
 
 use super::entries;
 use crate::broker::{Broker, LeadershipCalls};
 use crate::node::Node;
+use crate::rules::Handovers;
 use crate::streams::{LocalPartition, QUEUES};
 
 /// How long the other brokers may take to become leaders.
@@ -203,11 +204,13 @@ impl LeadershipCalls<'_> {
 pub(crate) async fn give_back_leaderships(node: Weak<Node>) {
     let Some(progress) = node.upgrade().map(|node| node.member.agreement.progress().clone()) else { return };
     let mut seen = LogIndex::default();
+    let mut handovers = Handovers::default();
+    let began = Instant::now();
     while let Some(carried_out) = progress.beyond(seen).await {
         tokio::time::sleep(GIVING_BACK_INTERVAL).await;
         let Some(node) = node.upgrade().filter(|node| node.member.sends_heartbeats()) else { return };
         let unsteady = node.member.contact.unsteady.lock().clone();
-        let moves = node.member.metadata.state().strayed_leaderships(&node.member.id, &unsteady);
+        let mut moves = node.member.metadata.state().strayed_leaderships(&node.member.id, &unsteady);
         if moves.is_empty() {
             // Nothing is left to do until another change is committed, unless a server is about to count as steady.
             if unsteady.iter().all(|id| !node.member.metadata.state().brokers().is_serving(id)) {
@@ -215,6 +218,19 @@ pub(crate) async fn give_back_leaderships(node: Weak<Node>) {
             }
             continue;
         }
-        Broker::of(node).leaderships().give_back(moves).await;
+        let now = began.elapsed();
+        handovers.forget_ended(now);
+        moves.retain(|one| !is_last_resort(&node.member.metadata.state(), one) || handovers.admit(now, one));
+        if !moves.is_empty() {
+            Broker::of(node).leaderships().give_back(moves).await;
+        }
     }
+}
+
+/// Whether a leader hands over across a broken link, to the only other replica that has every committed record. A third
+/// such replica could confirm the successor's log, so each further attempt might succeed.
+fn is_last_resort(state: &ClusterState, handover: &MoveLeader) -> bool {
+    let name = &handover.partition;
+    let partition = state.streams().get(name.stream.as_str()).and_then(|stream| stream.partition(name.partition));
+    handover.leaves && partition.is_some_and(|partition| partition.isr.len() + partition.eligible.len() == 2)
 }

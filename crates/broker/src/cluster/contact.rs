@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use liftbridge_types::BrokerId;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 /// A link gets another number whenever it opens. So a look at it shows an interruption that is over already.
 pub(crate) type LinkNumber = u64;
@@ -19,6 +19,8 @@ pub(crate) struct Contact {
     /// The servers that were fenced a moment ago, or again and again.
     pub(crate) unsteady: Mutex<BTreeSet<BrokerId>>,
     is_lost: watch::Sender<bool>,
+    /// Notified when this server gives up a leadership while it has lost its cluster.
+    pub(crate) deposed_while_lost: Notify,
 }
 
 impl Contact {

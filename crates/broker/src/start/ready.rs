@@ -90,7 +90,8 @@ impl Broker {
     }
 
     /// Returns when this server loses its cluster or goes out of service. An outage that has begun already does not
-    /// count, so a client that comes back all the same can stay.
+    /// count, so a client that comes back all the same can stay. It has to leave again when another server takes
+    /// over a partition, because the others may have sent it back here for that one.
     pub async fn until_clients_must_leave(&self) {
         let member = &self.node.member;
         let disk_hangs = async {
@@ -105,6 +106,7 @@ impl Broker {
             biased;
             () = disk_hangs => {}
             () = cluster_is_lost => {}
+            () = member.contact.deposed_while_lost.notified() => {}
         }
     }
 

@@ -111,7 +111,11 @@ async fn place(
 
 fn set_assignment(node: &Arc<Node>, partition: &Arc<LocalPartition>, agreed: &AgreedPartition) {
     let has_new_leader = partition.leader_epoch() != agreed.leader_epoch;
+    let has_led = partition.leadership_here().is_some();
     partition.set_replica_assignment(replica_assignment(agreed));
+    if has_led && partition.leadership_here().is_none() && node.member.contact.is_lost() {
+        node.member.contact.deposed_while_lost.notify_waiters();
+    }
     if has_new_leader {
         Broker::of(Arc::clone(node)).publishing().on_leader_changed(partition);
     }

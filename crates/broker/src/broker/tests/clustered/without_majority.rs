@@ -154,3 +154,28 @@ async fn without_a_controller_clients_are_told_of_the_brokers_that_are_linked() 
     cluster.until("all name each other", everywhere((0..5).map(id).collect())).await;
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_that_came_back_to_a_badly_linked_leader_leave_when_it_hands_over() {
+    let cluster = Cluster::of(4).await;
+    let controller = cluster.brokers[0].node.member.controller().unwrap();
+    let broker = cluster.brokers.iter().find(|broker| *broker.id() != controller).unwrap();
+    let names = ["a", "b", "c", "d"];
+    for name in names {
+        cluster.create_on_all(name).await;
+        cluster.until("all are in sync", |broker| in_sync(broker, name) == 4).await;
+    }
+    let leads = || names.iter().any(|name| cluster.leader(broker, name).as_ref() == Some(broker.id()));
+    assert!(leads());
+    let others = cluster.brokers.iter().map(Broker::id).filter(|id| *id != broker.id() && **id != controller);
+    others.for_each(|id| broker.node.member.contact.on_link(id, false));
+    tokio::time::timeout(TIMEOUT, broker.until_cluster_is_lost()).await.expect("it loses its cluster");
+
+    let mut must_leave = Box::pin(broker.until_clients_must_leave());
+    // On a busy machine, the handover may be over already.
+    if futures_util::poll!(&mut must_leave).is_pending() && leads() {
+        tokio::time::timeout(TIMEOUT, &mut must_leave).await.expect("the handover sends the clients away again");
+    }
+    drop(must_leave);
+    cluster.stop().await;
+}

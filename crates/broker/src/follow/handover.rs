@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use liftbridge_boxed::boxed;
-use liftbridge_metadata_raft::{ClusterState, Command, LogIndex, MoveLeader, Part, ProposeError};
+use liftbridge_metadata_raft::{
+    ClusterState, Command, LogIndex, MoveLeader, Part, Partition, PartitionName, ProposeError,
+};
 use tokio::time::{Instant, timeout};
 
 use super::entries;
@@ -210,6 +212,10 @@ pub(crate) async fn give_back_leaderships(node: Weak<Node>) {
         tokio::time::sleep(GIVING_BACK_INTERVAL).await;
         let Some(node) = node.upgrade().filter(|node| node.member.sends_heartbeats()) else { return };
         let unsteady = node.member.contact.unsteady.lock().clone();
+        let now = began.elapsed();
+        handovers.forget_ended(now, |name| {
+            agreed_partition(&node.member.metadata.state(), name).is_some_and(|partition| partition.isr.len() > 1)
+        });
         let mut moves = node.member.metadata.state().strayed_leaderships(&node.member.id, &unsteady);
         if moves.is_empty() {
             // Nothing is left to do until another change is committed, unless a server is about to count as steady.
@@ -218,8 +224,6 @@ pub(crate) async fn give_back_leaderships(node: Weak<Node>) {
             }
             continue;
         }
-        let now = began.elapsed();
-        handovers.forget_ended(now);
         moves.retain(|one| !is_last_resort(&node.member.metadata.state(), one) || handovers.admit(now, one));
         if !moves.is_empty() {
             Broker::of(node).leaderships().give_back(moves).await;
@@ -230,7 +234,10 @@ pub(crate) async fn give_back_leaderships(node: Weak<Node>) {
 /// Whether a leader hands over across a broken link, to the only other replica that has every committed record. A third
 /// such replica could confirm the successor's log, so each further attempt might succeed.
 fn is_last_resort(state: &ClusterState, handover: &MoveLeader) -> bool {
-    let name = &handover.partition;
-    let partition = state.streams().get(name.stream.as_str()).and_then(|stream| stream.partition(name.partition));
+    let partition = agreed_partition(state, &handover.partition);
     handover.leaves && partition.is_some_and(|partition| partition.isr.len() + partition.eligible.len() == 2)
+}
+
+fn agreed_partition<'a>(state: &'a ClusterState, name: &PartitionName) -> Option<&'a Partition> {
+    state.streams().get(name.stream.as_str())?.partition(name.partition)
 }

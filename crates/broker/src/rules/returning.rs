@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use liftbridge_metadata_raft::MoveLeader;
+use liftbridge_metadata_raft::{MoveLeader, PartitionName};
 use liftbridge_types::{BrokerId, PartitionEpoch, PartitionId, StreamId};
 
 /// How often in a row a partition is handed to a replica that gives it back.
@@ -27,6 +27,7 @@ pub(crate) struct Handovers {
 /// The handovers of one partition to one replica, in a row.
 #[derive(Debug)]
 struct Series {
+    partition: PartitionName,
     to: BrokerId,
     /// The partition's epoch at the last one. A proposal with the same epoch only repeats one that has failed.
     epoch: PartitionEpoch,
@@ -35,9 +36,10 @@ struct Series {
 }
 
 impl Handovers {
-    /// Call this before each round of [`Self::admit`].
-    pub(crate) fn forget_ended(&mut self, now: Duration) {
-        self.latest.retain(|_, series| now < series.ends_at);
+    /// Call this before each round of [`Self::admit`]. A series also ends when its partition has a follower in sync,
+    /// because then a handover has worked, or the link is mended.
+    pub(crate) fn forget_ended(&mut self, now: Duration, has_follower: impl Fn(&PartitionName) -> bool) {
+        self.latest.retain(|_, series| now < series.ends_at && !has_follower(&series.partition));
     }
 
     /// Whether this handover is to be proposed now. If so, it is counted.
@@ -50,17 +52,20 @@ impl Handovers {
             None => 1,
         };
         let ends_at = now + if count < HANDOVERS_MAX { GAP_MAX } else { PAUSE };
-        self.latest.insert(key, Series { to: handover.to.clone(), epoch: handover.epoch, count, ends_at });
+        let MoveLeader { partition, epoch, to, .. } = handover.clone();
+        self.latest.insert(key, Series { partition, to, epoch, count, ends_at });
         true
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use liftbridge_metadata_raft::PartitionName;
     use liftbridge_types::StreamName;
 
     use super::*;
+
+    /// At this epoch, the partition has a follower in sync.
+    const RECOVERED: u64 = 99;
 
     /// Which of the handovers are admitted. Each is given as its second, its epoch and its successor.
     fn admitted(handovers: &[(u64, u64, &str)]) -> Vec<bool> {
@@ -70,7 +75,7 @@ mod tests {
             let partition = PartitionName { stream, stream_id: StreamId::new(1), partition: PartitionId::default() };
             let to = BrokerId::new(to).unwrap();
             let now = Duration::from_secs(second);
-            rule.forget_ended(now);
+            rule.forget_ended(now, |_| epoch == RECOVERED);
             rule.admit(now, &MoveLeader { partition, epoch: PartitionEpoch::new(epoch), to, leaves: true })
         };
         handovers.iter().map(admit).collect()
@@ -87,5 +92,6 @@ mod tests {
         assert_eq!(admitted(&[(0, 1, "b"), (1, 1, "b"), (2, 1, "b"), (3, 1, "b")]), [true; 4]);
         assert_eq!(admitted(&[(0, 1, "b"), (6, 3, "b"), (12, 5, "b"), (18, 7, "b")]), [true; 4]);
         assert_eq!(admitted(&[(0, 1, "b"), (1, 3, "b"), (2, 5, "b"), (3, 7, "c")]), [true; 4]);
+        assert_eq!(admitted(&[(0, 1, "b"), (1, 3, "b"), (2, 5, "b"), (9, RECOVERED, "b")]), [true; 4]);
     }
 }

@@ -12,6 +12,7 @@ mod delay;
 mod duration_text;
 mod go_duration;
 mod host_port;
+mod jetstream;
 mod key_hash;
 mod links;
 mod log_position;
@@ -50,6 +51,7 @@ pub use duration_text::{
 };
 pub use go_duration::parse as parse_go_duration;
 pub use host_port::{HostPort, InvalidAddress, WrittenAddress, bracketed, is_loopback, is_wildcard, parse_host};
+pub use jetstream::{DiscardPolicy, JetStreamSettings};
 pub use key_hash::KeyHash;
 pub use links::{LinkFact, LinkedStream, ORIGIN_HEADER, Origin, offsets_in_gaps};
 pub use log_position::{InvalidPosition, LogPosition, WrittenPosition};
@@ -68,7 +70,7 @@ pub use names::{
 };
 pub use position::{BrokerIncarnation, GroupEpoch, LeaderEpoch, Offset, PartitionEpoch};
 pub use producer::{InvalidStamp, ProducerEpoch, ProducerId, Sequence, Stamp};
-pub use queue_settings::{InvalidQueueSetting, QueueOrder, QueueSettings, QueueStart};
+pub use queue_settings::{InvalidQueueSetting, QueueApi, QueueOrder, QueueSettings, QueueStart};
 pub use rfc3339::TimeText;
 pub use schema::{RegisteredSchema, SchemaDefinition, SchemaName, SchemaReference, SchemaType, SubjectVersion};
 pub use schema_settings::{InvalidSchemaSetting, PartSettings, SCHEMA_SUBJECT_BYTES_MAX, SchemaCheck, SchemaSettings};

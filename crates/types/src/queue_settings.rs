@@ -7,10 +7,13 @@ use std::time::Duration;
 use thiserror::Error;
 
 use crate::log_position::LogPosition;
-use crate::{StreamName, TimeText, Timestamp, duration_text, parse_duration, parse_time};
+use crate::{StreamName, Subject, TimeText, Timestamp, duration_text, parse_duration, parse_time};
 
 const LOCKS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(12);
+/// JetStream's clients choose from a wider range.
+const JETSTREAM_LOCKS: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_hours(3650 * 24);
 const DELAYS_MAX: usize = 16;
+const UNLIMITED: &str = "unlimited";
 /// How much of a refused text an error repeats.
 const SHOWN_BYTES_MAX: usize = 200;
 
@@ -42,6 +45,25 @@ pub struct QueueSettings {
     pub order: QueueOrder,
     /// `paused`: whether it delivers nothing. Workers can still settle the messages that they hold.
     pub is_paused: bool,
+    /// `api`: whose rules it follows. Only JetStream's API sets this and the settings after it.
+    pub api: QueueApi,
+    /// `backoff`: the lock of each attempt, instead of `lock`. The last one repeats.
+    pub backoff: Vec<Duration>,
+    /// `subjects`: it delivers only messages whose keys match one of these. Without any, it delivers all.
+    pub subjects: Vec<Subject>,
+    /// `paused-until`: it delivers nothing before this time.
+    pub paused_until: Option<Timestamp>,
+}
+
+/// The API that has created a queue, and whose rules it follows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum QueueApi {
+    /// A verdict needs the ticket of the newest attempt. Kafka's share groups are such queues, too.
+    #[default]
+    Liftbridge,
+    /// It is a JetStream consumer. A verdict names only its message, and no message becomes a suspect.
+    JetStream,
 }
 
 /// Which messages of a queue wait for each other.
@@ -106,6 +128,10 @@ impl Default for QueueSettings {
             is_local: false,
             order: QueueOrder::None,
             is_paused: false,
+            api: QueueApi::Liftbridge,
+            backoff: Vec::new(),
+            subjects: Vec::new(),
+            paused_until: None,
         }
     }
 }
@@ -113,6 +139,8 @@ impl Default for QueueSettings {
 impl QueueSettings {
     /// The limit of `open-max`.
     pub const OPEN_MAX: u32 = 100_000;
+    /// The value of `tries` that sets no limit. Only a JetStream consumer can have it.
+    pub const TRIES_UNLIMITED: u16 = u16::MAX;
     /// The longest delay before a retry.
     pub const DELAY_MAX: Duration = Duration::from_hours(7 * 24);
 
@@ -136,7 +164,14 @@ impl QueueSettings {
         let shown = |text: &str| text[..text.floor_char_boundary(SHOWN_BYTES_MAX)].to_owned();
         let takes = |expected| InvalidQueueSetting::Value { name: name.to_owned(), value: shown(text), expected };
         let switch = || text.parse().map_err(|_| takes("`true` or `false`"));
+        if self.api == QueueApi::JetStream
+            && let Some(result) = self.set_for_jetstream(name, text)
+        {
+            return result.map_err(takes);
+        }
         match name {
+            // Its name comes before all others in the alphabet, so the stored texts are read under its rules.
+            "api" if text == "jetstream" => self.api = QueueApi::JetStream,
             "lock" => {
                 let lock = parse_duration(text).ok().filter(|lock| LOCKS.contains(lock));
                 self.lock = lock.ok_or_else(|| takes("a duration from 1s to 12h"))?;
@@ -177,25 +212,68 @@ impl QueueSettings {
         Ok(())
     }
 
+    /// Changes a setting that only a JetStream consumer has, or that has a wider range there. `None` for any other
+    /// setting. The error is what the setting takes.
+    fn set_for_jetstream(&mut self, name: &str, text: &str) -> Option<Result<(), &'static str>> {
+        const LOCK: &str = "a duration from 1ms to 3650d";
+        let lock = |text| parse_duration(text).ok().filter(|lock| JETSTREAM_LOCKS.contains(lock)).ok_or(LOCK);
+        Some(match name {
+            "lock" => lock(text).map(|lock| self.lock = lock),
+            "backoff" => text.split(',').map(lock).collect::<Result<_, _>>().map(|locks| self.backoff = locks),
+            "tries" => {
+                let tries = if text == UNLIMITED { Some(Self::TRIES_UNLIMITED) } else { text.parse().ok() };
+                let tries = tries.filter(|tries| *tries > 0).ok_or("a number from 1 to 65535, or `unlimited`");
+                tries.map(|tries| self.tries = tries)
+            }
+            "subjects" => {
+                let subjects = text.split(' ').map(Subject::new).collect::<Result<_, _>>();
+                subjects.map(|subjects| self.subjects = subjects).map_err(|_| "subjects with spaces between them")
+            }
+            "paused-until" => {
+                let time = parse_time(text, Timestamp::EPOCH).map_err(|_| "a time such as 2026-12-24T10:00:00Z");
+                time.map(|written| self.paused_until = Some(written.time))
+            }
+            _ => return None,
+        })
+    }
+
+    /// The lock of an attempt. The first one has the number 1.
+    pub fn lock_of(&self, attempt: u16) -> Duration {
+        let position = usize::from(attempt.saturating_sub(1));
+        self.backoff.get(position).or(self.backoff.last()).copied().unwrap_or(self.lock)
+    }
+
+    /// Whether a message may be delivered again after this many attempts.
+    pub fn allows_attempt_after(&self, tries: u16) -> bool {
+        tries < self.tries || self.tries == Self::TRIES_UNLIMITED
+    }
+
     /// Each setting with the text that [`Self::set`] takes for it. `origin`, `order` and `paused` are left out while
     /// they have their defaults, because older servers would refuse them.
     pub fn texts(&self) -> Vec<(&'static str, String)> {
-        [
+        let list = |durations: &[Duration]| Vec::from_iter(durations.iter().copied().map(duration_text)).join(",");
+        let subjects = || Vec::from_iter(self.subjects.iter().map(Subject::as_str)).join(" ");
+        let always = [
             ("lock", duration_text(self.lock)),
-            ("tries", self.tries.to_string()),
-            ("retry", Vec::from_iter(self.retry.iter().copied().map(duration_text)).join(",")),
+            ("tries", if self.tries == Self::TRIES_UNLIMITED { UNLIMITED.to_owned() } else { self.tries.to_string() }),
+            ("retry", list(&self.retry)),
             ("start", self.start.to_string()),
             ("isolation", isolation(self.reads_committed).to_owned()),
             ("open-max", self.open_max.to_string()),
             ("dead-letter", self.dead_letter.as_ref().map_or("drop", StreamName::as_str).to_owned()),
             ("dead-letter-body", self.dead_letter_body.to_string()),
             ("reports", self.reports.to_string()),
-        ]
-        .into_iter()
-        .chain(self.is_local.then(|| ("origin", "local".to_owned())))
-        .chain((self.order == QueueOrder::Key).then(|| ("order", "key".to_owned())))
-        .chain(self.is_paused.then(|| ("paused", "true".to_owned())))
-        .collect()
+        ];
+        let api = (self.api == QueueApi::JetStream).then(|| ("api", "jetstream".to_owned()));
+        api.into_iter()
+            .chain(always)
+            .chain(self.is_local.then(|| ("origin", "local".to_owned())))
+            .chain((self.order == QueueOrder::Key).then(|| ("order", "key".to_owned())))
+            .chain(self.is_paused.then(|| ("paused", "true".to_owned())))
+            .chain((!self.backoff.is_empty()).then(|| ("backoff", list(&self.backoff))))
+            .chain((!self.subjects.is_empty()).then(|| ("subjects", subjects())))
+            .chain(self.paused_until.map(|time| ("paused-until", QueueStart::Time(time).to_string())))
+            .collect()
     }
 }
 

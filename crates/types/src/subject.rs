@@ -27,15 +27,12 @@ impl Subject {
     /// # Errors
     /// See [`InvalidSubject`].
     pub fn new(text: &str) -> Result<Self, InvalidSubject> {
-        let blank = |c: char| c.is_whitespace() || c.is_control();
-        if text.is_empty()
-            || text.len() > SUBJECT_BYTES_MAX
-            || text.contains(blank)
-            || text.split('.').any(str::is_empty)
-        {
-            return Err(InvalidSubject);
-        }
-        Ok(Self(text.into()))
+        if is_valid(text) { Ok(Self(text.into())) } else { Err(InvalidSubject) }
+    }
+
+    /// Whether `text` is a subject without wildcards, on which a message can be published.
+    pub fn is_literal(text: &str) -> bool {
+        is_valid(text) && !has_wildcard(text)
     }
 
     /// The text of the subject.
@@ -45,7 +42,7 @@ impl Subject {
 
     /// Whether the subject has a wildcard. Clients can subscribe to such a subject but not publish on it.
     pub fn has_wildcard(&self) -> bool {
-        self.0.split('.').any(|token| token == "*" || token == ">")
+        has_wildcard(&self.0)
     }
 
     /// Whether the subject can match any published subject. It cannot if a token follows a `>`.
@@ -75,6 +72,30 @@ impl Subject {
         }
         tokens.next().is_none()
     }
+
+    /// Whether some published subject matches both this subject and `other`.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        let mut others = other.0.split('.');
+        for own in self.0.split('.') {
+            match (own, others.next()) {
+                (_, None) => return false,
+                (">", _) | (_, Some(">")) => return true,
+                ("*", _) | (_, Some("*")) => {}
+                (_, Some(other)) if own == other => {}
+                _ => return false,
+            }
+        }
+        others.next().is_none()
+    }
+}
+
+fn is_valid(text: &str) -> bool {
+    let is_blank = |c: char| c.is_whitespace() || c.is_control();
+    text.len() <= SUBJECT_BYTES_MAX && !text.contains(is_blank) && !text.split('.').any(str::is_empty)
+}
+
+fn has_wildcard(text: &str) -> bool {
+    text.split('.').any(|token| token == "*" || token == ">")
 }
 
 impl fmt::Display for Subject {
@@ -86,6 +107,16 @@ impl fmt::Display for Subject {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn two_subjects_overlap_if_one_message_can_match_both() {
+        let pairs = [("a.*", "*.b", true), ("a.>", "a.b.c", true), ("a.>", "a", false), ("a.*", "a.b.c", false)];
+        for (one, other, expected) in pairs {
+            let one = Subject::new(one).unwrap();
+            let other = Subject::new(other).unwrap();
+            assert_eq!([one.overlaps(&other), other.overlaps(&one)], [expected; 2], "{one} {other}");
+        }
+    }
 
     #[track_caller]
     fn check(pattern: &str, published: &str, expected: bool) {

@@ -14,6 +14,8 @@ pub struct TopicConfigs(BTreeMap<String, String>);
 impl TopicConfigs {
     /// `false` if the stream takes no messages from its subject. Stored in the metadata.
     pub const LISTENS: &str = "liftbridge.listens";
+    /// `jetstream` if an ordinary stream answers NATS requests with JetStream's ack.
+    pub const NATS_ACKS: &str = "liftbridge.nats.acks";
     /// `true` while the stream is a copy of a topic in another cluster. Only the bridge writes to it.
     pub const MIRROR: &str = "liftbridge.mirror";
     /// Why the servers themselves write to a mirror: a restore, an import, a mount or a link. Stored in the metadata.
@@ -67,6 +69,11 @@ impl TopicConfigs {
     /// Whether the stream takes messages from its subject.
     pub fn listens(&self) -> bool {
         self.get(Self::LISTENS).unwrap_or(true)
+    }
+
+    /// Whether the stream answers each NATS message with a reply subject, with JetStream's ack.
+    pub fn answers_nats_requests(&self) -> bool {
+        self.text(Self::NATS_ACKS) == Some("jetstream")
     }
 
     /// Whether the stream takes only copies of Kafka's batches, each at the offset that it has in its source.

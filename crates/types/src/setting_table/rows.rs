@@ -342,4 +342,16 @@ pub(super) const SETTINGS: &[SettingDefinition] = &[
         storage: Storage::KafkaConfig { default: KeyHash::Crc32.name() },
         shown: Shown::Always,
     },
+    SettingDefinition {
+        name: "nats-acks",
+        help: "With `jetstream`, each NATS message with a reply subject gets JetStream's ack. With `asked`, only one \
+               with the header `Liftbridge-Ack` gets an answer.",
+        section: SettingSection::General,
+        kind: SettingKind::OneOf(&["asked", "jetstream"]),
+        kafka_config: Some(TopicConfigs::NATS_ACKS),
+        feature_level: 27,
+        mirror: Mirror::FollowsSource,
+        storage: Storage::KafkaConfig { default: "asked" },
+        shown: Shown::If(|applied| applied.topic_configs.answers_nats_requests()),
+    },
 ];

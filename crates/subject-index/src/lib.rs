@@ -1,0 +1,34 @@
+//! The subject index of a JetStream stream. It counts the visible messages, finds them by subject, and decides which
+//! of them the stream's limits hide. It is derived from the log, and does no I/O.
+//!
+//! Memory must not grow with each message. So the index divides the log into *blocks* of some thousand messages, and
+//! keeps only a count for each subject in a block. A few blocks also have their *entries*, one for each message: the
+//! newest block, and those that were needed lately. A question that needs other entries fails with [`NotLoaded`]. The
+//! caller then reads those messages, gives them to [`SubjectIndex::load`], and asks again.
+
+mod block;
+mod filter;
+mod index;
+mod subjects;
+#[cfg(test)]
+mod tests;
+
+pub use filter::SubjectFilter;
+pub use index::{IndexedMessage, NotLoaded, SubjectIndex};
+
+/// What nats-server's files have for each message besides its subject, headers and payload.
+const RECORD_BYTES: usize = 30;
+/// They also store the length of a header block.
+const HEADER_LENGTH_BYTES: usize = 4;
+
+/// The size of the header block that a NATS client gets for these names and values. 0 without any.
+pub fn header_block_bytes<'a>(headers: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> usize {
+    let lines: usize = headers.map(|(name, value)| name.len() + value.len() + ": \r\n".len()).sum();
+    if lines == 0 { 0 } else { lines + "NATS/1.0\r\n\r\n".len() }
+}
+
+/// The bytes that nats-server counts for a message with parts of these sizes.
+pub fn counted_bytes(subject: usize, header_block: usize, payload: usize) -> u32 {
+    let headers = if header_block == 0 { 0 } else { HEADER_LENGTH_BYTES + header_block };
+    u32::try_from(RECORD_BYTES + subject + headers + payload).unwrap_or(u32::MAX)
+}

@@ -134,6 +134,7 @@ service! {
     fetch_queue_progress(QueueProgressRequest) -> QueueAnswer;
     change_queue_partition(QueueChangeRequest) -> QueueAnswer;
     ask_links(LinkWords) -> LinkWords;
+    ask_jet_stream(EncodedJetStream) -> EncodedJetStream;
     fetch_time(TimeRequest) -> TimeAnswer;
     fetch_compacted(CompactedRequest) -> CompactedAnswer;
     fetch_epoch_end(LeaderEpochEndRequest) -> LeaderEpochEndAnswer;

@@ -67,6 +67,8 @@ handles! {
     links: LinkCalls;
     /// What only the Kafka listener asks of a broker.
     kafka: KafkaCalls;
+    /// What JetStream's API asks of a broker.
+    jetstream: JetStreamCalls;
     /// What the MQTT listener and its operators ask of a broker.
     mqtt: MqttCalls;
     /// What operators ask of a broker: about streams, members, leaders, replicas and keys.

@@ -62,6 +62,8 @@ pub struct BrokerConfig {
     /// Most bytes of batches that subscriptions have read and not yet delivered, over all subscriptions
     /// (`limits.read.bytes`). Beyond that, each subscription holds only a few records, at least one.
     pub read_bytes_max: usize,
+    /// The most memory for the subject indexes of JetStream streams.
+    pub subjects_bytes_max: usize,
     /// Most subscriptions at once.
     pub subscriptions_max: usize,
     /// Threads that append and sync. This is also how many partitions can be written at the same time.
@@ -134,6 +136,7 @@ impl BrokerConfig {
             admission_bytes_max: 64 * 1024 * 1024,
             tail_bytes_max: 64 * 1024 * 1024,
             read_bytes_max: 128 * 1024 * 1024,
+            subjects_bytes_max: 512 * 1024 * 1024,
             subscriptions_max: 65_536,
             log_workers: 16,
             log_files_max: u64::MAX,
@@ -177,6 +180,7 @@ impl BrokerConfig {
             admission_bytes_max: self.admission_bytes_max,
             tail_bytes_max: self.tail_bytes_max,
             read_bytes_max: self.read_bytes_max,
+            subjects_bytes_max: self.subjects_bytes_max,
             subscriptions_max: self.subscriptions_max,
             log_workers: self.log_workers,
             log_files_max: self.log_files_max,

@@ -59,6 +59,9 @@ pub enum CreateStreamError {
     /// The name is reserved for the server's own streams.
     #[error("Stream is reserved")]
     Reserved,
+    /// Another JetStream stream takes some of its subjects.
+    #[error("subjects overlap with an existing stream")]
+    SubjectsOverlap,
     /// A stream needs at least one partition.
     #[error("no partitions provided")]
     NoPartitions,
@@ -106,6 +109,7 @@ pub enum CreateStreamError {
 
 classes!(CreateStreamError, metadata Metadata {
     Self::Reserved => BadName.because("reserved"),
+    Self::SubjectsOverlap => Invalid.because("subjects-overlap"),
     Self::NoPartitions => Invalid.because("no-partitions"),
     Self::TooManyPartitions { .. } => Invalid.because("too-many-partitions"),
     Self::NoReplicas { .. } => Invalid.because("no-replicas"),
@@ -125,6 +129,15 @@ pub enum ChangeStreamError {
     /// The settings of an internal stream were to be changed.
     #[error("Stream is reserved: the servers rely on its settings. Only its replicas can be changed")]
     ReservedSettings,
+    /// Another JetStream stream takes some of its subjects.
+    #[error("subjects overlap with an existing stream")]
+    SubjectsOverlap,
+    /// The settings follow from the configuration of a JetStream stream.
+    #[error(
+        "the stream belongs to JetStream's API: change its limits and its duplicate window with `nats stream edit`. It \
+         always syncs, and has no compaction, concurrency control or automatic pause"
+    )]
+    OfJetStream,
     /// The settings would make the stream an unfit copy of its source in another cluster.
     #[error("{0}")]
     Linked(String),
@@ -154,6 +167,8 @@ pub enum ChangeStreamError {
 
 classes!(ChangeStreamError, metadata Metadata {
     Self::Reserved | Self::ReservedSettings => BadName.because("reserved"),
+    Self::SubjectsOverlap => Invalid.because("subjects-overlap"),
+    Self::OfJetStream => Invalid.because("jetstream"),
     Self::Linked(_) => WrongState.because("readonly"),
     Self::NoMasterKey(_) => WrongState.because("no-master-key"),
     Self::Level(_) => WrongState.because("feature-level"),

@@ -124,6 +124,7 @@ impl PeerInbox for Inbox {
                 Call::EpochEnd(it) => Answer::EpochEnd(node.led_epoch_end(it).await),
                 Call::Discard(it) => Answer::Discard(node.discard_copies(it.partition).await),
                 Call::Links(it) => Answer::Links(broker.links().answer_here(it.0).await),
+                Call::JetStream(it) => Answer::JetStream(broker.jetstream().answer_here(it.0).await),
                 Call::Mqtt(it) => Answer::Mqtt(broker.mqtt().answer_here(it).await),
                 Call::QueueProgress(it) => Answer::QueueProgress(broker.queues().progress_here(it).await),
                 Call::ChangeQueuePartition(it) => {

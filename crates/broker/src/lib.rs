@@ -77,6 +77,8 @@ mod housekeeping;
 mod housekeeping_state;
 mod inbox;
 mod inflows;
+mod jetstream;
+mod jetstream_service;
 mod kafka;
 mod link_service;
 mod links;
@@ -123,8 +125,8 @@ pub use archive::{
 pub use archive_access::ArchiveConfig;
 pub use attention::{Attention, AttentionItem, AttentionKind};
 pub use broker::{
-    AccessCalls, AdminCalls, Broker, CursorCalls, GroupCalls, KafkaCalls, LeadershipCalls, LinkCalls, MqttCalls,
-    OwnStreamCalls, PublishCalls, QueueCalls, ReadCalls, SchemaCalls, StreamCalls, TransactionCalls,
+    AccessCalls, AdminCalls, Broker, CursorCalls, GroupCalls, JetStreamCalls, KafkaCalls, LeadershipCalls, LinkCalls,
+    MqttCalls, OwnStreamCalls, PublishCalls, QueueCalls, ReadCalls, SchemaCalls, StreamCalls, TransactionCalls,
 };
 pub use changes::REPLICAS_DEFAULT;
 pub use clients::{ClientConnections, ClientQuery, ClientRefusal, CloseClient, ConnectedClient, FoundClients};
@@ -142,6 +144,8 @@ pub use follow::TransferPace;
 pub use housekeeping::{CopyStart, CopyingLink, TrackLinkError};
 pub use housekeeping_state::LinkProgress;
 pub use inflows::Copier;
+pub use jetstream::{IndexEffort, JetStreamUnavailable};
+pub use jetstream_service::JetStreamService;
 pub use kafka::{AdvertiseError, KafkaNode};
 pub use liftbridge_coordinator::{CoordinatorError, Holdings, SharedTable, SharedTables, TableUse, WARNING_PREFIX};
 pub use liftbridge_groups::cursors::{
@@ -158,12 +162,12 @@ pub use liftbridge_groups::members::{
 };
 pub use liftbridge_groups::view::MemberView;
 pub use liftbridge_groups::{CopiedPosition, OutputIds};
-pub use liftbridge_metadata_raft::QueueOwner;
 pub use liftbridge_metadata_raft::{BALANCING_LEVEL, Balancing, Disk, DiskSpeed, Move, MoveReason, MoveStage};
+pub use liftbridge_metadata_raft::{QueueOwner, QueuedStream};
 pub use liftbridge_partition::{
     AckRefusal, Acked, BatchDelivery, BatchOrder, BatchRefusal, ChangeKeys, CheckedBatch, Classified, Copies,
-    CopyRates, DamagedTier, Delivery, Duplicate, ErrorClass, ErrorKind, EventTimes, GoOn, Isolation, KafkaRefusal,
-    LeaseChange, MergeTerms, MetadataUnavailable, MoveTraffic, NewReplica, NoMajority, PartitionLinks,
+    CopyRates, DamagedTier, Delivery, Duplicate, ErrorClass, ErrorKind, EventTimes, GoOn, Isolation, JetStreamRefusal,
+    KafkaRefusal, LeaseChange, MergeTerms, MetadataUnavailable, MoveTraffic, NewReplica, NoMajority, PartitionLinks,
     PartitionMessage, PartitionRoute, PartitionStatus, PlannedRead, ProducerLimits, ProducersQuery, ProducersReport,
     Publish, PublishError, PublishOutcome, PublishReply, QueuedOutcome, ReadAhead, ReadBatches, ReadClient,
     ReadFailure, ReadOutcome, Refusals, RefusedMessage, ReplyQueue, ServerShortage, StartPosition, StopPosition,
@@ -184,10 +188,10 @@ pub use own_streams::AuditStreamError;
 pub use peers::calls::{self, ProposeAnswer, StoredPosition};
 pub use peers::{Join, JoinAnswer, NoPeers, PeerError, PeerFuture, PeerInbox, Peers};
 pub use publish::{
-    BatchPublisher, DescribedProducers, DirectPublisher, PublishedBatch, Publisher, SubjectOutcome, SubjectPublisher,
-    SubjectRefusal, SubjectReply, SubjectSubscriber, SubjectSubscribers, Waiting,
+    BatchPublisher, DescribedProducers, DirectPublisher, JetStreamTarget, PublishedBatch, Publisher, SubjectOutcome,
+    SubjectPublisher, SubjectRefusal, SubjectReply, SubjectSubscriber, SubjectSubscribers, Waiting,
 };
-pub use queue_state::topic_filter::is_shared_subscription;
+pub use queue_state::topic_filter::{is_shared_subscription, stays_in_its_cluster};
 pub use queues::{
     BlockedQueue, CopyRight, DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, Discard, GiveQueue,
     IfGone, JobsDueTooLate, PutQueue, PutQueueMode, QueuePartition, QueuePlan, QueueWorker, ReadDeadLetters,

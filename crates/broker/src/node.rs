@@ -28,6 +28,7 @@ use crate::external_subscribers::ExternalSubscribers;
 use crate::group_state::{GroupReaders, MemberSessions};
 use crate::histories::Histories;
 use crate::housekeeping_state::{CompactedArchives, ServedLinks};
+use crate::jetstream_service::JetStreamService;
 use crate::link_service::LinkService;
 use crate::mqtt_connections::MqttConnections;
 use crate::peers::calls::{AskCommitted, Committed, OldestMessage, OldestTimes, ReadPosition};
@@ -95,6 +96,8 @@ pub(crate) struct Node {
     pub(crate) schemas: crate::schema_state::SchemaState,
     /// The links to other clusters, once they run.
     pub(crate) links: OnceLock<Weak<dyn LinkService>>,
+    /// JetStream's API, once it runs.
+    pub(crate) jetstream: OnceLock<Weak<dyn JetStreamService>>,
     pub(crate) access: AccessNotifier,
     pub(crate) late_relay: LateRelay,
     pub(crate) histories: Histories,
@@ -118,6 +121,10 @@ impl Node {
     pub(crate) async fn after(node: &Weak<Self>, pause: Duration) -> Option<Arc<Self>> {
         tokio::time::sleep(pause).await;
         node.upgrade().filter(|node| node.member.lifecycle.is_running())
+    }
+
+    pub(crate) fn jetstream_service(&self) -> Option<Arc<dyn JetStreamService>> {
+        self.jetstream.get()?.upgrade()
     }
 
     /// How many of these offsets takeovers have skipped.

@@ -37,6 +37,6 @@ pub(crate) use producer_ids::new_unnamed_id;
 pub use producers::DescribedProducers;
 pub(crate) use producers::PRODUCER_NAMES;
 pub use publisher::{Publisher, Waiting};
-pub use subject_publisher::SubjectPublisher;
+pub use subject_publisher::{JetStreamTarget, SubjectPublisher};
 pub use subject_reply::{SubjectOutcome, SubjectRefusal, SubjectReply};
 pub use subject_subscribers::{DirectPublisher, SubjectSubscriber, SubjectSubscribers};

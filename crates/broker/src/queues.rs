@@ -11,6 +11,7 @@
 //! | `handover` | stores the locks before a planned change of leader |
 //! | `taking` | takes at any server, for workers without a connection |
 //! | `settling` | verdicts at any server |
+//! | `consumers` | takes and verdicts of JetStream's consumers |
 //! | `dead_lettering`, `reports` | dead letters and retry streams |
 //! | `owners`, `targets` | for whom those copies are made, and how they get into their streams |
 //! | `mirrored` | queues whose streams are mirrors, or were before a failover |
@@ -18,6 +19,7 @@
 
 mod attention;
 mod catching_up;
+mod consumers;
 mod counting;
 mod dead_lettering;
 mod definitions;

@@ -78,7 +78,7 @@ impl TransactionCalls<'_> {
         let (client, request) = request.into_parts();
         // A marker would take an offset that the stream's writer counts on.
         let mut streams = request.participants.iter().filter_map(|it| self.node.replicas.streams.get_by_id(it.stream));
-        if streams.any(|stream| stream.policy.expects_offsets()) {
+        if streams.any(|stream| !stream.policy.takes_transactions()) {
             return Err(TransactionError::Unsupported);
         }
         self.node.ask_coordinator(partition_of_id(request.producer.id), JoinTransaction { client, ..request }).await

@@ -9,7 +9,8 @@ use liftbridge_broker::{
     SetMaintenance, SetStreamReadonly, SubjectMessage, Subscribe, TrimPartition, TrimPoint, TrimStream,
 };
 use liftbridge_types::{
-    LogPosition, SchemaSettings, SettingOverrides, StreamSettings, TimeText, TopicConfigs, group_of_cursor,
+    JetStreamSettings, LogPosition, SchemaSettings, SettingOverrides, StreamSettings, TimeText, TopicConfigs,
+    group_of_cursor,
 };
 
 use crate::partition_subjects::PartitionSubjects;
@@ -140,7 +141,7 @@ impl NeedsRights for CreateStream {
     fn needs(&self, _by_file: bool) -> impl Iterator<Item = Need<'_>> {
         let attach = Need::on(Action::AttachSubject, self.subject.as_str());
         let configs = &self.overrides.topic_configs;
-        std::iter::once(self.need()).chain(configs.listens().then_some(attach)).chain(to_check_by(configs))
+        std::iter::once(self.need()).chain(configs.listens().then_some(attach)).chain(to_configure(configs))
     }
 
     fn attaches(&self) -> Option<PartitionSubjects<'_>> {
@@ -158,6 +159,12 @@ pub(crate) fn to_read(subject: &str) -> Need<'_> {
     Need::on(Action::FetchMetadata, stream_of(subject))
 }
 
+/// The rights that these configs need. A JetStream stream gets a copy of everything on its subjects.
+fn to_configure(configs: &TopicConfigs) -> impl Iterator<Item = Need<'_>> {
+    let subjects = JetStreamSettings::subjects_in(configs).map(|subject| Need::on(Action::AttachSubject, subject));
+    subjects.chain(to_check_by(configs))
+}
+
 /// The rights for the subjects that these configs give a stream. Its refusals name the fields of their schemas.
 /// A subject with `@` follows from each message, so the broker holds it against the rights of that message's publisher.
 fn to_check_by(configs: &TopicConfigs) -> impl Iterator<Item = Need<'_>> {
@@ -172,7 +179,7 @@ impl NeedsRights for AlterStream {
     }
 
     fn needs(&self, _by_file: bool) -> impl Iterator<Item = Need<'_>> {
-        std::iter::once(self.need()).chain(to_check_by(&self.changes.topic_configs))
+        std::iter::once(self.need()).chain(to_configure(&self.changes.topic_configs))
     }
 }
 

@@ -7,9 +7,9 @@ use std::time::Duration;
 use liftbridge_auth::{Action, Authorized, Limit};
 use liftbridge_boxed::boxed;
 use liftbridge_broker::{
-    Broker, DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, Discard, IfGone, PutQueue, Queue,
-    QueuePlan, ReadDeadLetters, RemoveQueue, Replay, SeekQueue, SeekTo, TAKE_WAIT_MAX, TakenMessage, UnfinishedJobs,
-    UseQueue, named_streams, record_bytes,
+    Broker, DeadLetterCursor, DeadLetterFilter, DeadLetters, DescribedQueue, Discard, IfGone, PutQueue, PutQueueMode,
+    Queue, QueuePlan, ReadDeadLetters, RemoveQueue, Replay, SeekQueue, SeekTo, TAKE_WAIT_MAX, TakenMessage,
+    UnfinishedJobs, UseQueue, named_streams, record_bytes,
 };
 use liftbridge_queues::{QueueError, retry_stream};
 use liftbridge_types::LogPosition;
@@ -280,6 +280,22 @@ impl Caller {
             }
         }
         Err(QueueError::unavailable("other clients are changing the queue").into())
+    }
+
+    /// Creates or changes a JetStream consumer. `None` if its queue is no longer `before`.
+    ///
+    /// # Errors
+    /// See [`QueueRefusal`].
+    #[boxed]
+    pub async fn put_consumer(
+        &self,
+        broker: &Broker,
+        before: Option<Arc<Queue>>,
+        after: Queue,
+    ) -> Result<Option<Arc<Queue>>, QueueRefusal> {
+        let mut plan = QueuePlan { before, after, targets: Vec::new(), missing: Vec::new() };
+        self.choose_owner(broker, &mut plan, PutQueueMode::Existing).await;
+        Ok(self.change(plan, |plan| broker.queues().put(plan)).await??)
     }
 
     /// Gives the queue's own streams enough replicas, if the client may. Otherwise the queue's description asks for it.

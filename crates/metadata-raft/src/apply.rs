@@ -10,6 +10,7 @@ mod groups;
 mod happenings;
 mod housekeeping;
 mod internal_streams;
+mod jetstream;
 mod legacy_placement;
 mod links;
 mod membership;

@@ -83,7 +83,8 @@ pub use call_reply::{CallReply, JoinAnswer, Unanswered};
 pub use catalogue::{Catalogue, CataloguedCursor, CataloguedStream, CataloguedWriter};
 pub use cluster_event::{AlteredStream, Applied, ChangedPartitions, ClusterEvent, DeletedStream, ReassignedPartitions};
 pub use cluster_state::{
-    CLUSTER_LEVEL, ClusterState, FEATURE_LEVEL, JOURNAL_LEVEL, JOURNAL_RING_LEVEL, MQTT_LEVEL, MQTT_PARTS_LEVEL,
+    CLUSTER_LEVEL, ClusterState, FEATURE_LEVEL, JETSTREAM_LEVEL, JOURNAL_LEVEL, JOURNAL_RING_LEVEL, MQTT_LEVEL,
+    MQTT_PARTS_LEVEL,
 };
 pub use codec::DecodeError;
 pub use codec::links::{decode_settings, encode_settings};

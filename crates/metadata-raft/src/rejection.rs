@@ -159,6 +159,9 @@ pub enum Rejection {
     /// The cluster has all the queues that it can have, or the queue's owner has its share of them.
     #[error("there is no room for more queues")]
     TooManyQueues,
+    /// Another JetStream stream takes some of the same subjects.
+    #[error("subjects overlap with an existing stream")]
+    SubjectsOverlap,
     /// A change of rules, users or quotas is not possible.
     #[error(transparent)]
     Access(AccessRejection),

@@ -2,13 +2,16 @@
 
 use std::sync::{Arc, OnceLock};
 
+use liftbridge_commitlog::LogView;
 use liftbridge_commitlog::{CommitLog, LogError, LogKeys, Storage};
 use liftbridge_replication::{Assignment, FollowerEffect, Message};
 use liftbridge_types::{BrokerId, StreamId};
+use liftbridge_types::{JetStreamSettings, Offset, StreamSettings};
 use metrics::Histogram;
 use parking_lot::Mutex;
 
 use crate::files::{KeptCopy, LogKey, place_of};
+use crate::indexing::{IndexedLog, Indexing};
 use crate::links::PartitionMessage;
 use crate::replica::{MetadataChange, MetadataRequest};
 use crate::requests::PartitionRoute;
@@ -30,6 +33,8 @@ pub(crate) struct PartitionContext {
     pub(crate) broker_id: BrokerId,
     pub(crate) published_state: PublishedState,
     pub(crate) joins: Mutex<Joins>,
+    /// Set if it belongs to a JetStream stream.
+    pub(crate) indexing: OnceLock<Box<Indexing>>,
     pub(crate) traffic: PartitionTraffic,
     /// Time from append to commit. Measured since this broker first led the partition.
     pub(crate) commit_lag: OnceLock<Histogram>,
@@ -40,6 +45,25 @@ impl PartitionContext {
     /// long.
     pub(crate) fn is_lapsed(&self) -> bool {
         self.server.is_session_lapsed() && self.published_state.is_replicated()
+    }
+
+    /// Begins or goes on to index the subjects, if these are the settings of a JetStream stream.
+    pub(crate) fn index_under(&self, settings: &StreamSettings) {
+        if let Some(settings) = JetStreamSettings::of(&settings.topic_configs) {
+            self.indexing.get_or_init(|| Box::new(Indexing::new(settings.clone()))).set_settings(settings);
+        }
+    }
+
+    pub(crate) fn indexed_log<'a>(&'a self, view: &'a LogView, generation: u64, end: Offset) -> IndexedLog<'a> {
+        IndexedLog { server: &self.server, state: &self.published_state, view, generation, end }
+    }
+
+    /// The log no longer has the messages from this offset on.
+    pub(crate) fn forget_indexed_from(&self, end: Offset) {
+        if let Some(indexing) = self.indexing.get() {
+            indexing.forget_from(end);
+            self.published_state.limit_visible_start(end);
+        }
     }
 
     /// Sends a message to another replica.

@@ -1,5 +1,6 @@
 //! Why a partition refuses a message or a subscription, and why a subscription ends.
 
+mod jetstream;
 mod publish;
 mod transaction;
 
@@ -8,6 +9,7 @@ use thiserror::Error;
 
 use crate::classes;
 
+pub use jetstream::JetStreamRefusal;
 pub use liftbridge_errors::{Classified, ErrorClass, ErrorKind, MetadataUnavailable, NoMajority};
 pub use publish::{AckRefusal, PublishError};
 pub use transaction::TransactionError;

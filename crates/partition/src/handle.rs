@@ -123,6 +123,7 @@ impl Partition {
         let server = &self.context.server;
         Terms {
             policy: *self.policy.read(),
+            jetstream: self.context.indexing.get().map(|indexing| indexing.settings()),
             batch_messages_max: server.limits.batch_messages_max,
             compares_ids: server.agreed_producers.read().compares_ids,
             now: server.clock.elapsed(),
@@ -205,6 +206,7 @@ impl Partition {
     /// Applies new stream settings.
     pub fn set_settings(self: &Arc<Self>, settings: StreamSettings) -> Completion {
         *self.policy.write() = StreamPolicy::new(&settings, self.context.server.limits.message_bytes_max);
+        self.context.index_under(&settings);
         self.command(Command::Settings(Box::new(settings)))
     }
 

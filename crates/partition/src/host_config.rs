@@ -38,6 +38,8 @@ pub struct HostConfig {
     /// Most bytes of batches that all subscriptions together have read and not yet delivered. Beyond that, each
     /// subscription holds only a few records, at least one.
     pub read_bytes_max: usize,
+    /// The most memory for the subject indexes of JetStream streams.
+    pub subjects_bytes_max: usize,
     /// How much partitions remember of producers and message ids.
     pub producers: ProducerLimits,
     /// Most subscriptions at once.
@@ -78,6 +80,7 @@ impl HostConfig {
             admission_bytes_max: 64 * 1024 * 1024,
             tail_bytes_max: 64 * 1024 * 1024,
             read_bytes_max: 128 * 1024 * 1024,
+            subjects_bytes_max: 512 * 1024 * 1024,
             producers: ProducerLimits::default(),
             subscriptions_max: 65_536,
             log_workers: 16,

@@ -65,6 +65,7 @@ mod handle;
 mod host;
 mod host_config;
 mod housekeeping;
+mod indexing;
 mod links;
 mod metrics;
 mod move_throttle;
@@ -91,8 +92,8 @@ mod write;
 pub use archive_reads::{ArchiveFuture, ArchiveReads, ArchivedBlock, ComingBlock, ReadClient, ReturningReader};
 pub use clock::{Clock, SystemClock};
 pub use errors::{
-    AckRefusal, Classified, DamagedTier, ErrorClass, ErrorKind, GoOn, MetadataUnavailable, NoMajority, PublishError,
-    SubscribeError, SubscriptionEnd, TransactionError,
+    AckRefusal, Classified, DamagedTier, ErrorClass, ErrorKind, GoOn, JetStreamRefusal, MetadataUnavailable,
+    NoMajority, PublishError, SubscribeError, SubscriptionEnd, TransactionError,
 };
 pub use files::{
     DoubtedLogs, KeptCopy, KnownLogs, Line, LogKey, Missing, ServerShortage, clean_stop, one_line_file, place_of,

@@ -4,6 +4,7 @@ mod batch_reads;
 mod both_tiers;
 mod delivery;
 mod empty_end;
+mod indexed;
 mod position;
 mod read_ahead;
 mod read_budget;

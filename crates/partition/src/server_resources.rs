@@ -33,6 +33,9 @@ pub(crate) const CONCURRENT_READS_MAX: usize = 16;
 const SUBSCRIPTIONS: Purpose =
     Purpose { label: "subscriptions", refusal: "too many subscriptions: end some, or raise `limits.subscriptions`" };
 
+const SUBJECTS: Purpose =
+    Purpose { label: "subjects", refusal: "the index of subjects is full: raise `limits.subjects.bytes`" };
+
 /// The largest message that any configuration can allow. It makes sure that a message with its headers fits into a
 /// batch.
 const MESSAGE_BYTES_LIMIT: usize = BATCH_BYTES_MAX as usize / 2;
@@ -100,6 +103,8 @@ pub(crate) struct ServerResources {
     /// The memory that subscriptions may use together for what they have read.
     pub(crate) read_budget: ReadBudget,
     subscriptions: Pool,
+    /// The memory for the subject indexes of JetStream streams.
+    pub(crate) subject_memory: Pool,
     pub(crate) admission: Admission,
     pub(crate) forwarded_admission: Admission,
     pub(crate) tails: Arc<TailBudget>,
@@ -148,6 +153,7 @@ impl ServerResources {
             reads: Arc::new(Semaphore::new(CONCURRENT_READS_MAX)),
             read_budget: ReadBudget::new(config.read_bytes_max),
             subscriptions: Pool::of_places(SUBSCRIPTIONS, limits.subscriptions_max),
+            subject_memory: Pool::of_bytes(SUBJECTS, config.subjects_bytes_max),
             limits,
             admission: Admission::of_users(config.admission_bytes_max),
             forwarded_admission: Admission::new(config.admission_bytes_max),

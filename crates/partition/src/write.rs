@@ -17,6 +17,7 @@ mod publish_reply;
 mod reply_queue;
 mod settler;
 mod spans;
+mod subject_claims;
 mod syncers;
 
 pub use admission::{Admission, AdmissionPermit, cost_bytes};

@@ -55,6 +55,7 @@ macro_rules! rpcs {
             EpochEnd fetch_epoch_end: liftbridge_broker::calls::AskEpochEnd;
             Discard discard_copies: liftbridge_broker::calls::AskToDiscard;
             Links ask_links: liftbridge_broker::calls::AskLinks;
+            JetStream ask_jet_stream: liftbridge_broker::calls::AskJetStream;
             Mqtt ask_mqtt: liftbridge_mqtt_state::MqttCall;
         }
     };
@@ -315,6 +316,19 @@ impl WireCall for liftbridge_broker::calls::AskLinks {
         |message| v1::LinkWords { message };
         |_, wire| Ok(Self(wire.message.unwrap_or_default()));
         |wire| Ok(wire.message);
+    }
+}
+
+impl WireCall for liftbridge_broker::calls::AskJetStream {
+    wire! { EncodedJetStream -> EncodedJetStream;
+        |Self(question)| v1::EncodedJetStream { json: Some(question) };
+        |json| v1::EncodedJetStream { json };
+        |_, wire| Ok(Self(wire.json.unwrap_or_default()));
+        |wire| Ok(wire.json);
+    }
+
+    fn share(&self) -> Share<'_, Self::Answer> {
+        Share::Clients(Queue::Requests)
     }
 }
 

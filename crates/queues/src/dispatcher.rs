@@ -15,6 +15,7 @@ mod delays;
 mod delivery;
 mod failing;
 mod handover;
+mod jetstream;
 mod offers;
 mod ordering;
 mod removal;
@@ -39,6 +40,7 @@ use crate::state::{ABSENT_WORKER, ALL_OFFSETS, Head, Page, PendingRange, Phase, 
 pub use dead_lettering::{DeadLetterRange, DeadLetterResult};
 pub use delivery::DeliveredOffsets;
 pub use failing::retry_delay;
+pub use jetstream::Exhausted;
 pub use offers::{Offer, OfferKind};
 use ordering::KeyOrder;
 use saving::Writes;
@@ -95,6 +97,7 @@ pub struct Dispatcher {
     /// See [`Self::set_held_streams`].
     held_streams: BTreeSet<StreamId>,
     writes: Writes,
+    exhausted: Vec<Exhausted>,
     /// How many more bytes it may take.
     free_bytes: u64,
 }
@@ -162,6 +165,7 @@ impl Dispatcher {
             confidential: BTreeSet::new(),
             held_streams: BTreeSet::new(),
             writes: Writes::default(),
+            exhausted: Vec::new(),
             free_bytes: u64::MAX,
         }
     }

@@ -58,6 +58,8 @@
 //! Reports are a second way to a dead letter. Subscribers publish them to the [`failed_stream`]. `queues/reports`
 //! copies each reported message to the [`retry_stream`], or to the dead letter stream if it has failed for good.
 //!
+//! A JetStream consumer is a queue with a few other rules: see `dispatcher/jetstream`.
+//!
 //! # Crashes and changes of leader
 //!
 //! The next leader goes on from the saved state. Its load makes the store refuse all further writes of the former
@@ -111,8 +113,8 @@ pub use calls::{
 };
 pub use copies::{DeadLetter, Origin, RetryHeaders, copy_for_replay};
 pub use dispatcher::{
-    AppliedSettlement, Assignment, DeadLetterRange, DeadLetterResult, DeliveredOffsets, Dispatcher, LeaveReason,
-    NotHeld, Offer, OfferKind, Receipt, StateFormat, WorkerId, WorkerKind, WriteOutcome, retry_delay,
+    AppliedSettlement, Assignment, DeadLetterRange, DeadLetterResult, DeliveredOffsets, Dispatcher, Exhausted,
+    LeaveReason, NotHeld, Offer, OfferKind, Receipt, StateFormat, WorkerId, WorkerKind, WriteOutcome, retry_delay,
 };
 pub use encoding::Malformed;
 pub use error::QueueError;

@@ -19,6 +19,10 @@ pub struct Progress {
     pub waiting: u64,
     /// The messages that wait for their copy.
     pub dead_lettering: u64,
+    /// The pending messages that were delivered more than once.
+    pub redelivered: u64,
+    /// The pending messages without an attempt that counts, for example after a release.
+    pub released: u64,
     /// Since when a message is pending: the earliest such time.
     pub pending_since: Option<Millis>,
     /// The delayed messages that are not known to be due.
@@ -46,6 +50,8 @@ impl Progress {
             in_flight: 0,
             waiting: 0,
             dead_lettering: 0,
+            redelivered: 0,
+            released: 0,
             pending_since: None,
             delayed: 0,
             due: 0,
@@ -67,6 +73,11 @@ impl Progress {
             Phase::InFlight { .. } => self.in_flight += pending.count(),
             Phase::Available | Phase::Waiting { .. } => self.waiting += pending.count(),
             Phase::DeadLettering { .. } => self.dead_lettering += pending.count(),
+        }
+        match pending.tries {
+            0 => self.released += pending.count(),
+            1 => {}
+            _ => self.redelivered += pending.count(),
         }
         self.oldest = self.oldest.min(pending.offsets.start);
         lower(&mut self.pending_since, pending.first_delivered_at);

@@ -103,6 +103,7 @@ pub(crate) struct Config {
     pub(crate) message_bytes_max: usize,
     pub(crate) admission_bytes_max: usize,
     pub(crate) read_bytes_max: usize,
+    pub(crate) subjects_bytes_max: usize,
     pub(crate) producers: ProducerLimits,
     pub(crate) transaction_timeout_max: Duration,
     /// How long a transactional name is kept without use.
@@ -258,6 +259,7 @@ impl Config {
             batch_time_max: settings.duration("batch.max.time"),
             message_bytes_max,
             admission_bytes_max,
+            subjects_bytes_max: size(&settings, "limits.subjects.bytes"),
             read_bytes_max: size(&settings, "limits.read.bytes"),
             producers: producers(&settings),
             queues_bytes_max: size(&settings, "limits.queues.bytes"),

@@ -373,6 +373,7 @@ fn broker_config(config: &Config, server: &Server, peers: Option<&PeerListener>)
         message_bytes_max: config.message_bytes_max,
         admission_bytes_max: config.admission_bytes_max,
         read_bytes_max: config.read_bytes_max,
+        subjects_bytes_max: config.subjects_bytes_max,
         producers: config.producers,
         transactions: liftbridge_transactions::Rules {
             timeout_max: config.transaction_timeout_max,

@@ -6776,7 +6776,7 @@ pub struct RaftSnapshot {
 pub struct MetadataRejection {
     #[prost(
         oneof = "metadata_rejection::Reason",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31"
     )]
     pub reason: ::core::option::Option<metadata_rejection::Reason>,
 }
@@ -6846,6 +6846,8 @@ pub mod metadata_rejection {
         ProducerNamesShare(u32),
         #[prost(message, tag = "30")]
         TooManyQueues(super::RejectedEmpty),
+        #[prost(message, tag = "31")]
+        SubjectsOverlap(super::RejectedEmpty),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -13099,7 +13101,7 @@ pub struct ForwardedRoute {
 pub struct PublishRefusal {
     #[prost(
         oneof = "publish_refusal::Reason",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34"
     )]
     pub reason: ::core::option::Option<publish_refusal::Reason>,
 }
@@ -13180,6 +13182,9 @@ pub mod publish_refusal {
         /// The reason, as in `OpenNameAnswer`.
         #[prost(string, tag = "33")]
         Transaction(::prost::alloc::string::String),
+        /// The reason why a JetStream stream has refused the message.
+        #[prost(string, tag = "34")]
+        Jetstream(::prost::alloc::string::String),
     }
 }
 /// The offset that was expected, and the one the message would have got.
@@ -13806,6 +13811,10 @@ pub struct QueueProgress {
     pub first_blocked: ::core::option::Option<u64>,
     #[prost(bool, tag = "13")]
     pub has_unsaved_changes: bool,
+    #[prost(uint64, tag = "14")]
+    pub redelivered: u64,
+    #[prost(uint64, tag = "15")]
+    pub released: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueTakeRequest {
@@ -13912,6 +13921,12 @@ pub struct LinkWords {
 pub struct EncodedMqtt {
     #[prost(bytes = "bytes", tag = "1")]
     pub value: ::prost::bytes::Bytes,
+}
+/// A question or its answer, in JSON. A server that cannot answer leaves it out.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EncodedJetStream {
+    #[prost(bytes = "bytes", optional, tag = "1")]
+    pub json: ::core::option::Option<::prost::bytes::Bytes>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -15188,6 +15203,31 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("liftbridge.v1.Peer", "AskMqtt"));
             crate::untyped::call(&mut self.inner, req, path, codec).await
         }
+        /// A question about JetStream's streams or consumers. Needs feature level 27.
+        pub async fn ask_jet_stream(
+            &mut self,
+            request: impl tonic::IntoRequest<super::EncodedJetStream>,
+        ) -> std::result::Result<
+            tonic::Response<super::EncodedJetStream>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::untyped::UntypedCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Peer/AskJetStream",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Peer", "AskJetStream"));
+            crate::untyped::call(&mut self.inner, req, path, codec).await
+        }
         /// The time of the called server.
         pub async fn fetch_time(
             &mut self,
@@ -15511,6 +15551,14 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::EncodedMqtt>,
         ) -> std::result::Result<tonic::Response<super::EncodedMqtt>, tonic::Status>;
+        /// A question about JetStream's streams or consumers. Needs feature level 27.
+        async fn ask_jet_stream(
+            &self,
+            request: tonic::Request<super::EncodedJetStream>,
+        ) -> std::result::Result<
+            tonic::Response<super::EncodedJetStream>,
+            tonic::Status,
+        >;
         /// The time of the called server.
         async fn fetch_time(
             &self,
@@ -16957,6 +17005,49 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AskMqttSvc(inner);
+                        let codec = crate::untyped::UntypedCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Peer/AskJetStream" => {
+                    #[allow(non_camel_case_types)]
+                    struct AskJetStreamSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::EncodedJetStream>
+                    for AskJetStreamSvc<T> {
+                        type Response = super::EncodedJetStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::EncodedJetStream>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::ask_jet_stream(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AskJetStreamSvc(inner);
                         let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

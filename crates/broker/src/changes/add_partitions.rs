@@ -56,6 +56,9 @@ impl StreamCalls<'_> {
         if Inflow::of(&stream.ok_or(AddPartitionsError::NotFound)?.overrides.topic_configs) == Some(Inflow::Link) {
             return Err(AddPartitionsError::Mirror);
         }
+        if self.broker.jetstream().stream(name.as_str()).is_some() {
+            return Err(AddPartitionsError::OfJetStream);
+        }
         let command = Command::AddPartitions(metadata::AddPartitions { name: name.clone(), partitions });
         self.broker.reach(command).await.map_err(|error| {
             error.translate(AddPartitionsError::Metadata, |rejection| match rejection {

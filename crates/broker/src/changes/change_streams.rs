@@ -88,6 +88,9 @@ impl StreamCalls<'_> {
         }
         self.check_master_key(&changes).map_err(ChangeStreamError::NoMasterKey)?;
         self.note_rules(&name, &mut changes, &unset);
+        if let Some(stream) = self.broker.agreed(&name) {
+            super::setting_rules::check_jetstream(&stream.overrides, &changes, &unset)?;
+        }
         if changes.topic_configs.get::<String>(KeyHash::CONFIG).is_some_and(|hash| hash.is_empty()) {
             self.note_key_hash(&mut changes);
         }
@@ -239,6 +242,7 @@ fn create_refused(error: NotAgreed) -> CreateStreamError {
             Rejection::NoReplicas { factor } => CreateStreamError::NoReplicas { factor: factor.into() },
             Rejection::TooManyReplicas { factor, brokers } => CreateStreamError::TooManyReplicas { factor, brokers },
             Rejection::StreamExists => CreateStreamError::Exists,
+            Rejection::SubjectsOverlap => CreateStreamError::SubjectsOverlap,
             _ => return None,
         })
     })
@@ -246,6 +250,7 @@ fn create_refused(error: NotAgreed) -> CreateStreamError {
 
 fn change_refused(error: NotAgreed) -> ChangeStreamError {
     error.translate(ChangeStreamError::Metadata, |rejection| match rejection {
+        Rejection::SubjectsOverlap => Some(ChangeStreamError::SubjectsOverlap),
         Rejection::NotFoundForAll => Some(ChangeStreamError::NotFoundForAll),
         Rejection::StreamNotFound => Some(ChangeStreamError::StreamNotFound),
         Rejection::PartitionNotFound => Some(ChangeStreamError::PartitionNotFound),

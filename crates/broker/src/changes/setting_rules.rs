@@ -1,7 +1,9 @@
 //! Notes in a stream's settings which rule a value was set under. So an upgrade changes nothing for the values that
 //! were stored before it: they have no such note.
 
-use liftbridge_types::{SettingOverrides, StreamSetting, TopicConfigs};
+use liftbridge_types::{JetStreamSettings, SettingOverrides, StreamSetting, TopicConfigs};
+
+use crate::errors::ChangeStreamError;
 
 /// Completes the `changes` of a client. `stored` are the stream's present configs. A listener that means another rule
 /// has noted that already.
@@ -24,6 +26,42 @@ pub(super) fn note_rules(changes: &mut SettingOverrides, unset: &[StreamSetting]
     note(bytes, TopicConfigs::BYTES_RULE, TopicConfigs::AT_MOST);
     note(messages, TopicConfigs::MESSAGES_RULE, TopicConfigs::AT_MOST);
     note(time, TopicConfigs::REMOVES_TOMBSTONES, "true");
+}
+
+/// The configuration of a JetStream stream is the only source of the settings that it covers. Only JetStream's API
+/// changes them, which sends that configuration along.
+pub(super) fn check_jetstream(
+    stored: &SettingOverrides,
+    changes: &SettingOverrides,
+    unset: &[StreamSetting],
+) -> Result<(), ChangeStreamError> {
+    let is_own = JetStreamSettings::are_in(&stored.topic_configs) && !stored.topic_configs.has_inflow();
+    if !is_own || JetStreamSettings::are_in(&changes.topic_configs) {
+        return Ok(());
+    }
+    let covered = |all: &SettingOverrides| SettingOverrides {
+        retention_max_bytes: all.retention_max_bytes,
+        retention_max_messages: all.retention_max_messages,
+        retention_max_age: all.retention_max_age,
+        compact_enabled: all.compact_enabled,
+        auto_pause_time: all.auto_pause_time,
+        optimistic_concurrency_control: all.optimistic_concurrency_control,
+        sync: all.sync,
+        duplicate_window: all.duplicate_window,
+        topic_configs: covered_configs(&all.topic_configs),
+        ..SettingOverrides::default()
+    };
+    if covered(stored) == covered(&stored.changed_by(changes).without(unset)) {
+        Ok(())
+    } else {
+        Err(ChangeStreamError::OfJetStream)
+    }
+}
+
+fn covered_configs(all: &TopicConfigs) -> TopicConfigs {
+    let others = [TopicConfigs::LISTENS, TopicConfigs::MIRROR, TopicConfigs::MESSAGES_RULE];
+    let covered = all.iter().filter(|(name, _)| name.starts_with(JetStreamSettings::CONFIG) || others.contains(name));
+    covered.map(|(name, text)| (name.to_owned(), text.to_owned())).collect()
 }
 
 /// What a client does to a limit.

@@ -21,6 +21,9 @@ pub enum AddPartitionsError {
     /// The link would take further partitions for strays, and stop.
     #[error("the stream is a mirror, and gets the partitions of its source: add them there")]
     Mirror,
+    /// Its sequences are the offsets of one partition.
+    #[error("the stream belongs to JetStream's API, and has exactly one partition")]
+    OfJetStream,
     /// The number is too small or too large.
     #[error(transparent)]
     Count(Rejection),
@@ -42,6 +45,7 @@ classes!(AddPartitionsError, metadata Metadata {
     Self::Reserved => BadName.because("reserved"),
     Self::NotFound => NotFound.because("no-stream"),
     Self::Mirror => WrongState.because("readonly"),
+    Self::OfJetStream => Invalid.because("jetstream"),
     Self::Count(_) => Invalid.because("partition-count"),
     Self::Level(_) => WrongState.because("feature-level"),
     Self::DiskFull { .. } => Full.because("disk-full"),

@@ -206,6 +206,10 @@ pub struct AskToDiscard {
 #[derive(Clone, Debug)]
 pub struct AskLinks(pub Bytes);
 
+/// A question for JetStream's API on a server. The answer is `None` while that does not run.
+#[derive(Clone, Debug)]
+pub struct AskJetStream(pub Bytes);
+
 /// Asks the leader of some partitions whether they have committed all messages of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Prepare {
@@ -349,5 +353,6 @@ calls! {
     // Deleting many files takes its time.
     Discard(AskToDiscard) -> Result<u32, String>, |_| Duration::from_secs(20);
     Links(AskLinks) -> Option<Bytes>, |_| SURVEY;
+    JetStream(AskJetStream) -> Option<Bytes>, |_| COMMITS;
     Mqtt(MqttCall) -> Result<MqttAnswer, MqttError>, |_| COMMITS;
 }

@@ -85,7 +85,7 @@ impl PublishCalls<'_> {
         if self.broker.check_level(TRANSACTIONS_LEVEL).is_err() {
             return Err(TransactionError::LevelNotReached.into());
         }
-        if target.stream.policy.expects_offsets() || self.broker.is_servers_stream(target.stream.name.as_str()) {
+        if !target.stream.policy.takes_transactions() || self.broker.is_servers_stream(target.stream.name.as_str()) {
             return Err(TransactionError::Unsupported.into());
         }
         // It would get a marker for a batch that it refuses.

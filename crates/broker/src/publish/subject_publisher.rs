@@ -3,18 +3,18 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use liftbridge_auth::Authorized;
-use liftbridge_partition::{PartitionRoute, PublishReply};
-use liftbridge_types::Subject;
+use liftbridge_partition::{PartitionRoute, PublishError, PublishReply};
+use liftbridge_types::{JetStreamSettings, Subject};
 
 use crate::broker::Broker;
 use crate::publish::bursts::Bursts;
 use crate::publish::publisher::Waiting;
 use crate::requests::SubjectMessage;
 use crate::streams::forwarding_queue::Origin;
-use crate::streams::{LocalPartition, Subjects};
+use crate::streams::{LocalPartition, LocalReplicas};
 
 /// How many subjects are remembered with their subscribers. When there are more, all are forgotten and looked up
 /// again.
@@ -47,6 +47,24 @@ struct Route {
     /// The partitions that get every message. `None` = some subscribers are in load-balance groups, whose members
     /// take turns, so each message needs a lookup of its own.
     fixed_subscribers: Option<Vec<Arc<LocalPartition>>>,
+    jetstream: Option<JetStreamTarget>,
+    /// Whether an ordinary stream there answers requests. Looked up at the first request.
+    is_answered: OnceLock<bool>,
+}
+
+/// The JetStream stream that takes a subject.
+#[derive(Clone, Debug)]
+pub struct JetStreamTarget {
+    partition: Arc<LocalPartition>,
+    /// Its settings.
+    pub settings: Arc<JetStreamSettings>,
+}
+
+impl JetStreamTarget {
+    /// Its name.
+    pub fn route(&self) -> &Arc<PartitionRoute> {
+        self.partition.route()
+    }
 }
 
 impl SubjectPublisher {
@@ -58,11 +76,42 @@ impl SubjectPublisher {
 
     /// Whether a partition stores messages published on `subject` at the moment.
     pub fn reaches(&mut self, subject: &str) -> bool {
-        let Some(route) = self.routes.find(&self.broker.node.replicas.subjects, subject) else { return false };
+        let Some(route) = self.routes.find(&self.broker.node.replicas, subject) else { return false };
         match &route.fixed_subscribers {
             Some(partitions) => partitions.iter().any(|partition| partition.takes_from_subject()),
             None => true,
         }
+    }
+
+    /// The JetStream stream that takes this subject. [`Self::reaches`] and [`Self::publish`] leave it out.
+    #[inline]
+    pub fn jetstream_target(&mut self, subject: &str) -> Option<&JetStreamTarget> {
+        self.routes.find(&self.broker.node.replicas, subject)?.jetstream.as_ref()
+    }
+
+    /// Whether an ordinary stream on this subject [answers requests](crate::PublishCalls::answers_requests).
+    pub fn is_answered(&mut self, subject: &str) -> bool {
+        let replicas = &self.broker.node.replicas;
+        let Some(route) = self.routes.find(replicas, subject) else { return false };
+        let answers = |partition: &Arc<LocalPartition>| self.broker.publishing().answers_requests(partition.route());
+        *route.is_answered.get_or_init(|| replicas.subjects.find(&route.subject, answers).is_some())
+    }
+
+    /// Takes in a message for a JetStream stream. Its key must be its subject.
+    #[must_use = "the publisher may have to wait"]
+    pub fn publish_to_jetstream(
+        &mut self,
+        JetStreamTarget { partition, .. }: &JetStreamTarget,
+        message: Authorized<SubjectMessage<'_>>,
+        reply: PublishReply,
+    ) -> Option<Waiting> {
+        let (owner, message) = message.into_parts();
+        if !partition.takes_from_subject() {
+            reply.answer(Err(PublishError::Readonly { partition: partition.route().partition }));
+            return None;
+        }
+        self.bursts.add(owner.as_ref(), partition, partition.subject(), Origin::Publisher, message, || reply);
+        if self.bursts.is_full() { self.bursts.hand_over() } else { None }
     }
 
     /// Takes in a message. `reply_of` makes the reply for each partition that the message reaches; the partition
@@ -75,7 +124,7 @@ impl SubjectPublisher {
         mut reply_of: impl FnMut(&Arc<PartitionRoute>) -> PublishReply,
     ) -> Option<Waiting> {
         let (owner, message) = message.into_parts();
-        let route = self.routes.find(&self.broker.node.replicas.subjects, message.subject)?;
+        let route = self.routes.find(&self.broker.node.replicas, message.subject)?;
         let chosen;
         let reached = match &route.fixed_subscribers {
             Some(fixed_subscribers) => fixed_subscribers,
@@ -109,24 +158,29 @@ impl SubjectPublisher {
 impl Routes {
     /// The subscribers on a subject; `None` if the subject is invalid or has wildcards.
     #[inline]
-    fn find(&mut self, table: &Subjects<Arc<LocalPartition>>, subject: &str) -> Option<&Route> {
-        let version = table.version();
+    fn find(&mut self, replicas: &LocalReplicas, subject: &str) -> Option<&Route> {
+        // Both numbers only grow, so their sum changes whenever one of them does.
+        let version = replicas.subjects.version() + replicas.jetstream_subjects.version();
         if version != self.version {
             *self = Self { version, ..Self::default() };
         }
         if self.latest.as_ref().is_none_or(|latest| latest.subject.as_str() != subject) {
-            self.latest = Some(self.look_up(table, subject)?);
+            self.latest = Some(self.look_up(replicas, subject)?);
         }
         self.latest.as_deref()
     }
 
-    fn look_up(&mut self, table: &Subjects<Arc<LocalPartition>>, subject: &str) -> Option<Arc<Route>> {
+    fn look_up(&mut self, replicas: &LocalReplicas, subject: &str) -> Option<Arc<Route>> {
         if let Some(route) = self.by_subject.get(subject) {
             return Some(Arc::clone(route));
         }
         let literal = Subject::new(subject).ok().filter(|subject| !subject.has_wildcard())?;
-        let fixed_subscribers = table.fixed_subscribers(&literal);
-        let route = Arc::new(Route { subject: literal, fixed_subscribers });
+        let fixed_subscribers = replicas.subjects.fixed_subscribers(&literal);
+        let jetstream = replicas.jetstream_subjects.find(&literal, |_| true).and_then(|partition| {
+            let settings = replicas.streams.get(partition.route().stream.as_str())?.jetstream.clone()?;
+            Some(JetStreamTarget { partition, settings })
+        });
+        let route = Arc::new(Route { subject: literal, fixed_subscribers, jetstream, is_answered: OnceLock::new() });
         if self.by_subject.len() >= ROUTES_MAX {
             self.by_subject.clear();
         }

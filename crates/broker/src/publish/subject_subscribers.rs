@@ -128,6 +128,12 @@ impl PublishCalls<'_> {
         self.node.replicas.streams.get(name).is_some()
     }
 
+    /// Whether the stream of this partition answers each NATS request with JetStream's ack.
+    pub fn answers_requests(self, route: &PartitionRoute) -> bool {
+        let stream = self.node.replicas.streams.get(route.stream.as_str());
+        stream.is_some_and(|stream| stream.settings.topic_configs.answers_nats_requests())
+    }
+
     /// Follows which partitions listen on this broker.
     pub fn subject_subscribers(self) -> SubjectSubscribers {
         let all = self.node.replicas.streams.all().iter().map(|stream| stream.id).collect();

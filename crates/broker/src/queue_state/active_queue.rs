@@ -41,6 +41,8 @@ pub(crate) struct ActiveQueue {
     pub(crate) stored: Notify,
     /// For all workers that wait for a buffer.
     pub(crate) read_ended: Notify,
+    /// For the task that publishes JetStream's advisories.
+    pub(crate) exhausted: Notify,
 }
 
 #[derive(Debug)]
@@ -57,6 +59,8 @@ pub(crate) struct QueueInner {
     pub(crate) troubles: BTreeMap<QueueTask, Trouble>,
     /// When a request has needed it last.
     pub(crate) used_at: Instant,
+    /// When it last had a worker or a verdict.
+    pub(crate) worked_at: Option<Instant>,
     /// Why it has ended.
     pub(crate) close_reason: Option<QueueError>,
     counted_bytes: u64,
@@ -105,6 +109,7 @@ impl ActiveQueue {
             is_store_full: false,
             troubles: BTreeMap::new(),
             used_at: began,
+            worked_at: None,
             close_reason: None,
             counted_bytes: 0,
         };
@@ -120,6 +125,7 @@ impl ActiveQueue {
             reconcile_wanted: Notify::new(),
             stored: Notify::new(),
             read_ended: Notify::new(),
+            exhausted: Notify::new(),
         }
     }
 
@@ -140,6 +146,9 @@ impl ActiveQueue {
         self.count_memory(inner);
         if let Some(waker) = inner.dispatcher.next_to_wake().and_then(|worker| inner.wakers.get(&worker)) {
             waker.notify_one();
+        }
+        if inner.dispatcher.has_exhausted() {
+            self.exhausted.notify_one();
         }
         if inner.dispatcher.wants_write() {
             self.write_wanted.notify_one();

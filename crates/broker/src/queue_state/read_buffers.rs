@@ -8,14 +8,14 @@ use liftbridge_auth::Owner;
 use liftbridge_commitlog::{Batch, BatchError};
 use liftbridge_partition::{Isolation, ReadBatches};
 use liftbridge_queues::{
-    DeliveredOffsets, Delivery, LogSlice, Offer, OfferKind, ReadBuffer, StreamPartition, TakeLimits, WorkerId,
+    DeliveredOffsets, Delivery, Offer, OfferKind, ReadBuffer, StreamPartition, TakeLimits, WorkerId,
 };
 use liftbridge_types::Offset;
 use tokio::time::Instant;
 
 use super::active_queue::{ActiveQueue, QueueInner};
 use super::partition_reader::{PartitionReader, RETRY_READ_BYTES, Unreadable};
-use super::topic_filter::TopicFilter;
+use super::topic_filter::wanted_slice;
 
 /// The most buffers of a queue. Workers empty a buffer before they go on to another partition.
 const BUFFERS_MAX: usize = 8;
@@ -199,10 +199,7 @@ impl QueueInner {
         }
 
         let detail = self.dispatcher.detail_for(offer);
-        let slice = match TopicFilter::of(&self.queue) {
-            Some(filter) => filter.slice(stream, &batch, detail)?,
-            None => LogSlice::of(&batch, detail)?,
-        };
+        let slice = wanted_slice(&self.queue, stream, &batch, detail)?;
         let Goal::Deliver { worker, want, .. } = goal else {
             self.dispatcher.look(offer, &slice);
             return Ok(TakeStep::Again);

@@ -92,7 +92,7 @@ impl StreamsChange {
 pub struct QueuePlan {
     /// The queue as it is.
     pub before: Option<Arc<Queue>>,
-    /// The queue as it will be. The start in each added stream is still missing.
+    /// The queue as it will be. An added stream without its starts gets them from the setting `start`.
     pub after: Queue,
     /// The streams to which it will copy messages: that of the dead letters, and then that of the retries.
     pub targets: Vec<String>,
@@ -162,6 +162,7 @@ impl QueueCalls<'_> {
             super::worker::check_accepts_workers(&after)?;
             after.is_share_group = true;
         }
+        check_not_of_jetstream(&after, request)?;
         change_settings(&mut after, request)?;
         // The commit checks this too, but a refused request must make no stream.
         self.check_level_of_settings(after.settings())?;
@@ -322,7 +323,9 @@ impl QueueCalls<'_> {
             let stream =
                 self.node.replicas.streams.get(name.as_str()).ok_or_else(|| QueueError::NoStream(name.to_string()))?;
             // Older reports were for another queue of this name.
-            added.starts = self.start_offsets(&stream, if reports { QueueStart::New } else { start }).await?;
+            if added.starts.is_empty() {
+                added.starts = self.start_offsets(&stream, if reports { QueueStart::New } else { start }).await?;
+            }
             added.starts.truncate(added.starts.iter().rposition(|it| *it > Offset::ZERO).map_or(0, |last| last + 1));
             added.stream_id = stream.id;
         }
@@ -392,6 +395,23 @@ impl QueueCalls<'_> {
         let removed = self.broker.reach(Command::RemoveQueue(queue.id)).await;
         removed.map_err(|error| error.translate(QueueError::Metadata, |_| None))
     }
+}
+
+/// The configuration of a JetStream consumer is the only source of the settings that it covers.
+fn check_not_of_jetstream(queue: &Queue, request: &PutQueue) -> Result<(), QueueError> {
+    if !queue.is_jetstream_consumer() {
+        let is_reserved = request.settings.contains_key("api") || queue.id == 0 && request.name.starts_with("$JS/");
+        return if is_reserved { Err(invalid("only JetStream's API creates its consumers")) } else { Ok(()) };
+    }
+    let is_open = |name: &String| ["dead-letter", "dead-letter-body", "paused"].contains(&name.as_str());
+    let keeps_stream = matches!(&request.streams, StreamsChange::Add(names) if names.is_empty());
+    if request.mode == PutQueueMode::Existing && keeps_stream && request.settings.keys().all(is_open) {
+        return Ok(());
+    }
+    Err(invalid(
+        "the queue is a JetStream consumer: only its dead letters and `paused` can be changed here, and the rest with \
+         `nats consumer edit`",
+    ))
 }
 
 fn change_settings(queue: &mut Queue, request: &PutQueue) -> Result<(), QueueError> {

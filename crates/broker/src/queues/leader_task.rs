@@ -285,6 +285,7 @@ async fn run(broker: Broker, active: Arc<ActiveQueue>) {
         end = queues.run_timers(&active) => end,
         end = queues.follow_partitions(&active, name) => end,
         never = queues.copy_dead_letters(&active) => match never {},
+        never = queues.advise_of_exhausted(&active) => match never {},
         never = queues.handle_reports(&active) => match never {},
     };
     broker.node.queues.all.lock().retain(|_, other| !Arc::ptr_eq(other, &active));

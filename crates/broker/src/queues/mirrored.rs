@@ -7,7 +7,7 @@ use liftbridge_queues::{QueueError, failed_stream};
 use super::{StoredDeadLetter, named_streams, sources};
 use crate::broker::QueueCalls;
 use crate::queue_state::ActiveQueue;
-use crate::queue_state::topic_filter::is_shared_subscription;
+use crate::queue_state::topic_filter::stays_in_its_cluster;
 use crate::streams::Inflow;
 
 fn moved_text(stream: &str) -> String {
@@ -27,7 +27,7 @@ impl QueueCalls<'_> {
     /// Until the links have started, any queue on a mirror may have moved.
     fn has_moved(self, queue: &Queue, stream: &str) -> bool {
         self.is_mirror(stream)
-            && !is_shared_subscription(queue)
+            && !stays_in_its_cluster(queue)
             && self.node.link_service().is_none_or(|links| links.has_queue_moved(stream, queue.name.as_str()))
     }
 

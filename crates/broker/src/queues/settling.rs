@@ -121,7 +121,7 @@ impl QueueCalls<'_> {
     }
 
     #[boxed]
-    async fn settle_at_leaders(self, queue: u64, settlements: Vec<Settlement>) -> Vec<RangeResult> {
+    pub(super) async fn settle_at_leaders(self, queue: u64, settlements: Vec<Settlement>) -> Vec<RangeResult> {
         let mut results = vec![in_doubt(); settlements.len()];
         let exists = |StreamPartition { stream, partition }| {
             self.node.replicas.streams.get_by_id(stream).is_some_and(|stream| stream.partition(partition).is_some())
@@ -157,6 +157,7 @@ impl QueueCalls<'_> {
     pub(crate) async fn settle_here(self, SettleTickets { queue, settlements }: SettleTickets) -> Vec<RangeResult> {
         let Ok(queue) = self.wait_for_version(queue, queue).await else { return vec![in_doubt(); settlements.len()] };
         let active = self.activate(&queue);
+        active.change(|inner| inner.worked_at = Some(Instant::now()));
         let mut wanted = BTreeSet::from_iter(settlements.iter().map(|settlement| settlement.stream_partition));
         wanted.retain(|stream_partition| {
             let stream = self.node.replicas.streams.get_by_id(stream_partition.stream);

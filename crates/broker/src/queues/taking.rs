@@ -141,7 +141,7 @@ impl QueueCalls<'_> {
         result
     }
 
-    async fn take_at(self, leader: &BrokerId, take: Take) -> Result<Vec<Delivery>, QueueError> {
+    pub(super) async fn take_at(self, leader: &BrokerId, take: Take) -> Result<Vec<Delivery>, QueueError> {
         self.node.member.ask(leader, take).await.map_err(QueueError::unavailable)?
     }
 

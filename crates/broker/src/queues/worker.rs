@@ -135,6 +135,7 @@ impl QueueWorker {
             inner.dispatcher.leave(self.id, leave_reason);
             inner.wakers.remove(&self.id);
             inner.used_at = Instant::now();
+            inner.worked_at = Some(inner.used_at);
         });
     }
 

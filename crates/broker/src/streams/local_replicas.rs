@@ -1,5 +1,6 @@
 //! The replicas on this server: opens those of committed streams, and makes the streams known by name and subject.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,6 +42,8 @@ pub(crate) struct LocalReplicas {
     pub(crate) archive: Arc<ArchiveAccess>,
     pub(crate) streams: LocalStreams,
     pub(crate) subjects: Subjects<Arc<LocalPartition>>,
+    /// The same for JetStream streams. They take messages only from the built-in endpoint.
+    pub(crate) jetstream_subjects: Subjects<Arc<LocalPartition>>,
     /// Which partitions led here started or stopped accepting messages from their subjects.
     pub(crate) subscriber_changes: Arc<SubscriberChanges>,
     /// Notified when partitions led here accept publishes again after a short interruption, or have another leader.
@@ -80,6 +83,7 @@ impl LocalReplicas {
             clock,
             streams: LocalStreams::default(),
             subjects: Subjects::new(),
+            jetstream_subjects: Subjects::new(),
             subscriber_changes: Arc::default(),
             opened: Notify::new(),
             lease_changes: watch::Sender::new(()),
@@ -108,6 +112,7 @@ impl LocalReplicas {
             name: stream.name.clone(),
             group: stream.group.clone(),
             policy: self.host.policy(&settings),
+            jetstream: liftbridge_types::JetStreamSettings::of(&settings.topic_configs).map(Arc::new),
             schemas: super::SchemaRules::of(&stream.name, &settings, before.and_then(|it| it.schemas.as_deref())),
             partitions: known.iter().cloned().chain(stream.numbered_partitions().skip(known.len()).map(open)).collect(),
             settings,
@@ -131,7 +136,8 @@ impl LocalReplicas {
 
     /// Makes an opened stream known, or its new partitions: from now on clients can publish to them and read them.
     pub(crate) fn adopt(&self, stream: Arc<LocalStream>) {
-        let known_count = self.streams.get_by_id(stream.id).map_or(0, |known| known.partitions.len());
+        let known = self.streams.get_by_id(stream.id);
+        let known_count = known.as_ref().map_or(0, |known| known.partitions.len());
         // A message that comes by subject must find the stream's checks.
         self.streams.insert(Arc::clone(&stream));
         for replica in stream.partitions.iter().skip(known_count).filter_map(|partition| partition.replica()) {
@@ -140,12 +146,33 @@ impl LocalReplicas {
         for partition in stream.partitions.iter().skip(known_count).filter(|_| self.listens(&stream)) {
             self.subjects.attach(attachment(&stream, partition.subject()), Arc::clone(partition));
         }
+        self.route_jetstream_subjects(known.as_deref(), Some(&stream));
         self.subscriber_changes.tell(stream.id);
+    }
+
+    /// Follows a stream whose settings have changed, or that is new or gone.
+    pub(crate) fn route_jetstream_subjects(&self, before: Option<&LocalStream>, after: Option<&LocalStream>) {
+        let Some(partition) = after.or(before).and_then(|stream| stream.partitions.first()) else { return };
+        let subjects_of = |stream: Option<&LocalStream>| {
+            let settings = stream.and_then(|stream| stream.jetstream.as_ref());
+            BTreeSet::from_iter(settings.into_iter().flat_map(|settings| settings.subjects.iter().cloned()))
+        };
+        let before = subjects_of(before);
+        let after = subjects_of(after);
+        for subject in after.difference(&before) {
+            self.jetstream_subjects.attach(Attachment { subject, group: None }, Arc::clone(partition));
+        }
+        for subject in before.difference(&after) {
+            self.jetstream_subjects.detach(Attachment { subject, group: None }, partition);
+        }
+        // Publishers remember settings with their routes.
+        self.jetstream_subjects.invalidate();
     }
 
     /// Makes a stream unknown again. Its partitions stay open.
     pub(crate) fn forget(&self, stream: &LocalStream) {
-        self.streams.remove(&stream.name, stream.id);
+        let known = self.streams.remove(&stream.name, stream.id);
+        self.route_jetstream_subjects(known.as_deref(), None);
         self.detach_subjects(stream);
     }
 

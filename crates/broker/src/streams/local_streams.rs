@@ -11,7 +11,8 @@ use std::time::Duration;
 use liftbridge_metadata_raft::PartitionName;
 use liftbridge_partition::{Partition, PartitionRoute, StreamPolicy};
 use liftbridge_types::{
-    BrokerId, LeaderEpoch, PartitionId, SettingOverrides, StreamId, StreamName, StreamSettings, Subject,
+    BrokerId, JetStreamSettings, LeaderEpoch, PartitionId, SettingOverrides, StreamId, StreamName, StreamSettings,
+    Subject,
 };
 use parking_lot::RwLock;
 use tokio::time::{Instant, timeout_at};
@@ -302,6 +303,8 @@ pub(crate) struct LocalStream {
     pub(crate) policy: StreamPolicy,
     /// `None` if its messages are not checked against schemas.
     pub(crate) schemas: Option<Arc<super::SchemaRules>>,
+    /// `None` for an ordinary stream.
+    pub(crate) jetstream: Option<Arc<JetStreamSettings>>,
     /// The settings of its partitions.
     pub(crate) settings: StreamSettings,
     /// Its partitions, by number.
@@ -333,6 +336,7 @@ impl LocalStream {
             name: self.name.clone(),
             group: self.group.clone(),
             policy: self.policy.with_settings(&settings),
+            jetstream: JetStreamSettings::of(&settings.topic_configs).map(Arc::new),
             schemas: super::SchemaRules::of(&self.name, &settings, self.schemas.as_deref()),
             partitions: self.partitions.clone(),
             overrides,

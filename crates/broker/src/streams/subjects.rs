@@ -92,6 +92,22 @@ impl<P: Clone + PartialEq> Subjects<P> {
         self.version.load(Ordering::Acquire)
     }
 
+    /// Has the results of earlier lookups count as outdated.
+    pub(crate) fn invalidate(&self) {
+        self.version.fetch_add(1, Ordering::Release);
+    }
+
+    /// A subscriber on `published` that is wanted, whatever its load-balance group.
+    pub(crate) fn find(&self, published: &Subject, is_wanted: impl Fn(&P) -> bool) -> Option<P> {
+        let routes = self.routes.read();
+        if routes.literal.is_empty() && routes.wildcard.children.is_empty() && routes.wildcard.below.is_empty() {
+            return None;
+        }
+        let listening = routes.listening(published).into_iter();
+        let mut all = listening.flat_map(|it| it.each.iter().chain(it.groups.iter().flat_map(|group| &group.members)));
+        all.find(|subscriber| is_wanted(subscriber)).cloned()
+    }
+
     /// Adds a subscriber.
     pub(crate) fn attach(&self, attachment: Attachment<'_>, subscriber: P) {
         let mut routes = self.routes.write();

@@ -233,6 +233,9 @@ impl Links {
         if applied.topic_configs.is_mirror() || applied.optimistic_concurrency_control {
             return Err(LinkRefusal::NotMergeable.because("it is a mirror here, or has concurrency control"));
         }
+        if liftbridge_types::JetStreamSettings::are_in(&applied.topic_configs) {
+            return Err(LinkRefusal::NotMergeable.because("it is a JetStream stream here"));
+        }
         if theirs.encryption == Some(true) && !applied.encryption && !matched.options.is_unencrypted {
             return Err(LinkRefusal::NeedsEncryption
                 .because("it is encrypted there, and not here: allow that with `--unencrypted`"));

@@ -11,6 +11,10 @@ impl ClusterState {
         if present.map_or(0, |present| present.version) != queue.version {
             return Err(Rejection::Stale);
         }
+        if queue.is_jetstream_consumer() && !queue.streams.keys().all(|name| self.streams.get(name.as_str()).is_some())
+        {
+            return Err(Rejection::Stale);
+        }
         let growth = queue.permits().saturating_sub(present.map_or(0, |present| present.permits()));
         if growth > 0 && !self.queues.share(queue.creator.as_ref()).allows(growth) {
             return Err(Rejection::TooManyQueues);

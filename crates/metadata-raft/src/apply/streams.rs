@@ -79,6 +79,7 @@ impl ClusterState {
         if self.streams.get(command.name.as_str()).is_some() {
             return Err(Rejection::StreamExists);
         }
+        self.check_jetstream_subjects(&command.name, &command.overrides.topic_configs)?;
         Ok(factor)
     }
 
@@ -131,6 +132,7 @@ impl ClusterState {
         self.placement.moves.take(|one| one.partition.stream_id == stream.id);
         self.placement.pinned.retain(|key| key.stream != stream.id);
         self.links.streams.remove(&command.name);
+        self.remove_jetstream_consumers(&command.name);
         let deleted = ClusterEvent::StreamDeleted(DeletedStream { id: stream.id, name: stream.name.clone() });
         Ok([deleted].into_iter().chain(self.rebalance_readers(index, &stream.name)).collect())
     }
@@ -186,6 +188,7 @@ impl ClusterState {
         index: LogIndex,
         command: &AlterStream,
     ) -> Result<Vec<ClusterEvent>, Rejection> {
+        self.check_jetstream_subjects(&command.name, &command.changes.topic_configs)?;
         let stream = self.streams.get_mut(&command.name).ok_or(Rejection::StreamNotFound)?;
         let overrides = stream.overrides.changed_by(&command.changes).without(&command.unset);
         if overrides == stream.overrides {

@@ -49,6 +49,7 @@ pub(crate) fn encode_rejection(rejection: Rejection) -> Vec<u8> {
         Rejection::ProducerNamesShare { held } => Wire::ProducerNamesShare(held),
         Rejection::TooManyProducerNames { limit } => Wire::TooManyProducerNames(limit),
         Rejection::TooManyQueues => Wire::TooManyQueues(NOTHING),
+        Rejection::SubjectsOverlap => Wire::SubjectsOverlap(NOTHING),
         Rejection::Access(rejection) => Wire::Access(rejection.to_wire()),
     };
     v1::MetadataRejection { reason: Some(reason) }.encode_to_vec()
@@ -90,6 +91,7 @@ pub(crate) fn decode_rejection(bytes: &[u8]) -> Result<Rejection, DecodeError> {
         Wire::ProducerNamesShare(held) => Rejection::ProducerNamesShare { held },
         Wire::TooManyProducerNames(limit) => Rejection::TooManyProducerNames { limit },
         Wire::TooManyQueues(_) => Rejection::TooManyQueues,
+        Wire::SubjectsOverlap(_) => Rejection::SubjectsOverlap,
         Wire::Access(wire) => Rejection::Access(AccessRejection::from_wire(wire)?),
     })
 }

@@ -1,6 +1,7 @@
 //! The queues of the cluster: names with settings and streams. What they have done is in the stream `__queues`.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use liftbridge_auth::{Identity, Owner, Share};
@@ -149,6 +150,11 @@ impl Queue {
         &self.settings
     }
 
+    /// Whether JetStream's API has created it. Such a queue has one stream, and is deleted with it.
+    pub fn is_jetstream_consumer(&self) -> bool {
+        self.settings.api == liftbridge_types::QueueApi::JetStream
+    }
+
     /// Whether a Kafka client has made it.
     pub fn has_kafka_defaults(&self) -> bool {
         self.has_kafka_defaults
@@ -191,6 +197,12 @@ impl Queues {
     /// All of them, by name.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Arc<Queue>> {
         self.by_name.values()
+    }
+
+    /// Those whose names begin with this text, by name.
+    pub fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<Queue>> {
+        let later = self.by_name.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        later.take_while(move |(name, _)| name.as_str().starts_with(prefix)).map(|(_, queue)| queue)
     }
 
     /// The owner that takes the most places.

@@ -149,6 +149,9 @@ pub enum PublishError {
     /// The message does not fit the transaction of its producer.
     #[error(transparent)]
     Transaction(#[from] super::TransactionError),
+    /// The message does not fit a JetStream stream.
+    #[error(transparent)]
+    JetStream(#[from] super::JetStreamRefusal),
     /// The message repeats one that cannot be committed now.
     #[error("too few replicas are in sync to commit the first copy of this message: it may have been stored")]
     NotCommitted,
@@ -258,6 +261,7 @@ classes!(PublishError {
     Self::StampsLost => Busy.because("stamps-lost"),
     Self::PartlyStored => Exists.because("partly-stored"),
     Self::Transaction(refusal) => refusal.class(),
+    Self::JetStream(refusal) => refusal.class(),
     Self::NotCommitted => Busy.in_doubt("not-committed"),
     Self::DiskFull => Storage.because("disk-full"),
     Self::FilesExhausted => Storage.because("too-many-files"),

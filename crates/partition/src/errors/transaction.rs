@@ -36,7 +36,7 @@ pub enum TransactionError {
     NotAdded,
     #[error("the producer has an open transaction: end it first")]
     StillOpen,
-    #[error("mirrors, streams with concurrency control and the servers' own streams take no transactions")]
+    #[error("mirrors, JetStream streams, streams with concurrency control and the servers' own take no transactions")]
     Unsupported,
     #[error("the transaction has too many partitions: commit it, and go on in the next one")]
     TooManyPartitions,

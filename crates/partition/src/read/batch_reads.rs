@@ -86,7 +86,7 @@ impl Partition {
         isolation: Isolation,
     ) -> Result<ReadBatches, ReadFailure> {
         let content = ReadContent::Visible(isolation);
-        Self::read_once(self.reader_for(client, owner, content)?, start, bytes_max, content).await
+        Self::read_once(self.reader_for(Some(client), owner, content)?, start, bytes_max, content).await
     }
 
     /// The read of queues and links. It returns the batches, or waits for them if only the archive has them.
@@ -103,7 +103,7 @@ impl Partition {
     ) -> Result<ReadOutcome<G>, ReadFailure> {
         let WaitingRead { start, bytes_max, client, owner, content, archive_timeout } = request;
         self.pass_blocks(start, client);
-        let read = Self::read_once(self.reader_for(client, owner, content)?, start, bytes_max, content).await?;
+        let read = Self::read_once(self.reader_for(Some(client), owner, content)?, start, bytes_max, content).await?;
         if !read.is_on_its_way {
             return Ok(ReadOutcome::Ready(read, guards));
         }
@@ -118,15 +118,16 @@ impl Partition {
         }
     }
 
-    fn reader_for(
+    /// Without a `client`, the reader waits for the archive.
+    pub(super) fn reader_for(
         self: &Arc<Self>,
-        client: ReadClient,
+        client: Option<ReadClient>,
         owner: Option<&Owner>,
         content: ReadContent,
     ) -> Result<Reader, ReadFailure> {
         let (seen, view) = self.readable()?;
         let mut reader = Reader::new(Arc::clone(self), view, seen.generation, owner.cloned());
-        reader.client = Some(client);
+        reader.client = client;
         reader.isolation = match content {
             ReadContent::Visible(isolation) => isolation,
             ReadContent::ForCopy => Isolation::ReadCommitted,
@@ -134,7 +135,7 @@ impl Partition {
         Ok(reader)
     }
 
-    async fn read_once(
+    pub(super) async fn read_once(
         mut reader: Reader,
         start: Offset,
         bytes_max: usize,

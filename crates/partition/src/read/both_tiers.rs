@@ -36,8 +36,7 @@ impl TimeIndex for FoundTimes {
 impl Partition {
     /// The first offset of the whole log.
     pub(super) fn log_start(&self, view: &LogView) -> Offset {
-        let local_start = view.log_start();
-        self.published_state().archived().map_or(local_start, |pointer| pointer.log_start(local_start))
+        self.published_state().log_start(view)
     }
 
     /// The archive, if it has `offset` and the log has not removed it.

@@ -102,8 +102,15 @@ impl Reader {
 
     /// The first batches of `span` in the direction of `form`. The caller has cut `span` at the readable end. Cancel
     /// safe: the next call goes on with the [`unfinished`](Self::unfinished) read.
-    pub(super) async fn read(&mut self, span: Range<Offset>, form: Form) -> Result<Read, ReadFailure> {
+    pub(super) async fn read(&mut self, mut span: Range<Offset>, form: Form) -> Result<Read, ReadFailure> {
         if self.unfinished().is_none() {
+            let visible_start = self.partition.published_state().visible_start();
+            if span.start < visible_start {
+                if !form.is_reverse() || span.end <= visible_start {
+                    return Ok(Read::Removed(span.start..span.end.min(visible_start)));
+                }
+                span.start = visible_start;
+            }
             if let Some(offset) = self.next_in_archive(&span, form) {
                 self.files.close();
                 return self.read_archive(offset, span, form).await;

@@ -264,7 +264,8 @@ impl Subscription {
         let Some(chunk) = &mut self.chunk else { return Ok(Vec::new()) };
         // The log may have removed records since they were read, and batches may hold more records than the log
         // keeps.
-        if chunk.begins_before(self.reader.view.log_start()) {
+        let visible_start = self.reader.partition.published_state().visible_start();
+        if chunk.begins_before(self.reader.view.log_start().max(visible_start)) {
             chunk.let_go_before(self.reader.log_start());
         }
         let delivery = deliver(chunk, &mut self.range, self.reader.visibility());

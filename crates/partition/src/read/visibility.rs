@@ -1,5 +1,6 @@
 //! The one rule of what readers see, at every listener and from every tier: how far they may read, and which of the
-//! records up to there are hidden.
+//! records up to there are hidden. Where they begin is `PublishedState::log_start`, which the limits of a JetStream
+//! stream can move beyond the start of the files.
 
 use std::ops::Range;
 

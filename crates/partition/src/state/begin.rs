@@ -30,9 +30,11 @@ impl PartitionHost {
             broker_id: spec.broker_id,
             published_state: PublishedState::new(RunState::Paused, spec.readonly),
             joins: Mutex::default(),
+            indexing: OnceLock::new(),
             traffic: PartitionTraffic::new(&self.server.metrics.traffic),
             commit_lag: OnceLock::new(),
         });
+        context.index_under(&spec.settings);
         let metadata = PartitionMetadata {
             assignment: spec.assignment,
             incarnation: spec.incarnation,

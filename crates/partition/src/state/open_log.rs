@@ -145,6 +145,7 @@ impl OpenLog {
 
     /// Call this after the log was cut or emptied.
     pub(crate) fn follow_log_end(&mut self) -> Result<(), AppendError> {
+        self.context.forget_indexed_from(self.log.log_end());
         self.producers.follow_log_end(&mut self.log, &mut self.damaged)
     }
 
@@ -154,6 +155,7 @@ impl OpenLog {
         // First the producers, or a crash in between would let lost messages pass for stored when they are sent again.
         self.producers.forget_from(start, &mut self.log, &mut self.damaged)?;
         self.log.give_up_end(lost, epoch)?;
+        self.context.forget_indexed_from(start);
         self.damaged.truncate(start);
         Ok(())
     }

@@ -1,5 +1,7 @@
 //! The state that a partition's worker shows to readers. Reading it never waits for the worker.
 
+mod log_start;
+
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -60,6 +62,8 @@ pub struct PublishedState {
     has_known_ends: AtomicBool,
     /// Whether any offsets are hidden. It spares the reads of all other partitions the lock.
     has_hidden: AtomicBool,
+    /// See [`Self::visible_start`].
+    visible_start: AtomicU64,
     /// Whether other brokers keep the partition. It is checked for every message, unlike the rest of the state.
     is_released: AtomicBool,
     /// How often other brokers have taken the partition over.
@@ -129,6 +133,7 @@ impl PublishedState {
             is_replicated: AtomicBool::new(false),
             has_known_ends: AtomicBool::new(false),
             has_hidden: AtomicBool::new(false),
+            visible_start: AtomicU64::new(0),
             is_released: AtomicBool::new(false),
             release_count: AtomicU64::new(0),
             damaged_since_ms: AtomicU64::new(u64::MAX),
@@ -171,7 +176,7 @@ impl PublishedState {
             state: seen.state,
             readonly: seen.readonly,
             leads: seen.leads,
-            log_start: shown.archived.as_ref().map_or(local_start, |pointer| pointer.log_start(local_start)),
+            log_start: self.first_offset(shown.archived.as_deref(), local_start),
             log_end: seen.log_end,
             high_watermark: seen.high_watermark,
             decided: seen.decided,
@@ -368,6 +373,9 @@ impl PublishedState {
     /// Shows that the log was closed, or, if `readable`, that it can only be read from now on.
     pub(crate) fn show_closed(&self, state: RunState, readable: bool) {
         self.is_released.store(state == RunState::Released, Ordering::Relaxed);
+        if state == RunState::Released {
+            self.limit_visible_start(Offset::ZERO);
+        }
         self.release_count.fetch_add(u64::from(state == RunState::Released), Ordering::Relaxed);
         self.change(|shown| {
             shown.seen.state = state;

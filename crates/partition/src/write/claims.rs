@@ -6,6 +6,8 @@ use liftbridge_auth::Owner;
 use liftbridge_replication::{Claim, IdHash};
 use liftbridge_types::{Message, Offset, Stamp, message_id};
 
+use super::subject_claims::SubjectClaims;
+
 /// The stamp and the ids of a proposal.
 #[derive(Debug, Default)]
 pub(crate) struct Claims {
@@ -25,6 +27,7 @@ pub(crate) struct Claims {
     pub(crate) is_transactional: bool,
     /// See [`PublishBatch::taken_over_at`](crate::PublishBatch::taken_over_at).
     pub(crate) taken_over_at: Option<Offset>,
+    pub(crate) subjects: SubjectClaims,
 }
 
 impl Claims {
@@ -53,6 +56,7 @@ impl Claims {
             stamp: self.stamp.map(|first| first.plus(position)),
             ids: Vec::from_iter(ids.next_if(|(own, _)| *own == position).map(|(_, id)| (0, *id))),
             owner: self.owner.clone(),
+            subjects: self.subjects.of_one(position),
             ..*self
         })
     }

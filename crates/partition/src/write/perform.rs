@@ -18,6 +18,7 @@
 //! off. After a crash behind step 4 the batch is still here, whether or not its publishers got an answer.
 
 mod judging;
+mod limits;
 mod merging;
 mod transactions;
 
@@ -70,6 +71,8 @@ pub(crate) struct Cycle<'a> {
     began_at: Timestamp,
     /// The error for messages that the leader accepted and now refuses.
     failure: Option<PublishError>,
+    /// Set once a proposal had to be held against a JetStream stream.
+    accepted: Option<limits::Accepted>,
 }
 
 impl<'a> Cycle<'a> {
@@ -80,8 +83,16 @@ impl<'a> Cycle<'a> {
         buffers.claims.clear();
         buffers.effects.clear();
         let began_at = replica.now();
-        let mut cycle =
-            Self { replica, buffers, policy, batch_payload_bytes: 0, origin: None, began_at, failure: None };
+        let mut cycle = Self {
+            replica,
+            buffers,
+            policy,
+            batch_payload_bytes: 0,
+            origin: None,
+            began_at,
+            failure: None,
+            accepted: None,
+        };
         cycle.pass_time();
         cycle
     }
@@ -134,7 +145,7 @@ impl<'a> Cycle<'a> {
             // The source of a copy has judged it.
             _ => Some(proposal),
         };
-        if let Some(proposal) = new {
+        if let Some(proposal) = new.and_then(|proposal| self.unless_beyond_limits(proposal)) {
             self.offer(proposal);
         }
     }
@@ -161,6 +172,10 @@ impl<'a> Cycle<'a> {
             match &mut self.origin {
                 Some(first) => first.traces.extend(origin.traces),
                 None => self.origin = Some(origin),
+            }
+            let first = self.next_offset();
+            if let Some(accepted) = &mut self.accepted {
+                accepted.add(first, &claims.subjects.messages);
             }
             self.buffers.claims.add(self.buffers.builder.record_count(), &claims);
             match records {
@@ -287,6 +302,7 @@ impl<'a> Cycle<'a> {
     /// Without disk space or a file descriptor, this batch is refused. The next one is tried again, here or on a
     /// broker that has room. Any other failure ends the leadership.
     fn on_append_failed(&mut self, error: &AppendError) {
+        self.accepted = None;
         if let AppendError::Storage(storage) = error
             && let Some(shortage) = storage.shortage()
         {
@@ -349,6 +365,7 @@ impl Leading<'_> {
                         // An earlier effect may have given the leader an event that has committed more since.
                         let high_watermark = self.leader.high_watermark();
                         self.open.context.published_state.show_committed(&mut self.open.log, high_watermark);
+                        self.index_committed();
                         self.open.measure_commit(end);
                     }
                     Effect::Acknowledge { id, offset, received_at, acknowledged_at } => {

@@ -111,6 +111,7 @@ pub struct StreamPolicy {
     writer: Writer,
     switch_phase: Option<SwitchPhase>,
     has_concurrency_control: bool,
+    is_jetstream: bool,
     retention: Option<Duration>,
     content: ContentRules,
     kafka: KafkaLimits,
@@ -130,6 +131,7 @@ impl StreamPolicy {
             writer,
             switch_phase: SwitchPhase::of(&settings.topic_configs),
             has_concurrency_control,
+            is_jetstream: liftbridge_types::JetStreamSettings::are_in(&settings.topic_configs),
             retention: settings.retention_max_age,
             content,
             kafka: KafkaLimits::of(settings),
@@ -145,6 +147,11 @@ impl StreamPolicy {
     /// Whether a message is stored only at the offset that its writer names.
     pub fn expects_offsets(&self) -> bool {
         self.has_concurrency_control || self.writer != Writer::Client
+    }
+
+    /// Whether a marker may take an offset. The writers of other streams count on offsets, or on sequences.
+    pub fn takes_transactions(&self) -> bool {
+        !self.expects_offsets() && !self.is_jetstream
     }
 
     /// How long the stream keeps messages; `None` = no limit.

@@ -1,15 +1,19 @@
 //! Turns messages into proposals, which hold the records that the log stores. Messages in a row share a proposal if
 //! they can. A batch that a client has encoded is a proposal of its own.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_commitlog::{BatchBuilder, BatchRole, RECORD_HEADERS_MAX};
+use liftbridge_types::JetStreamSettings;
 use liftbridge_types::{
     AckPolicy, HEADER_COUNT_MAX, Header, Message, REPLY_HEADER, SUBJECT_HEADER, Subject, TraceContext,
     refuses_duplicate,
 };
 
+use super::subject_claims::{self, Condition, SubjectClaims};
+use crate::errors::PublishError;
 use crate::producers::{hashed_ids, stored_stamp};
 use crate::requests::Publish;
 use crate::transactions::Marker;
@@ -62,6 +66,7 @@ pub(crate) struct Origin {
 #[derive(Debug)]
 pub(crate) struct Terms<'a> {
     pub(crate) policy: StreamPolicy,
+    pub(crate) jetstream: Option<Arc<JetStreamSettings>>,
     /// Most messages of one batch.
     pub(crate) batch_messages_max: usize,
     /// Whether the cluster compares message ids.
@@ -85,24 +90,33 @@ impl Terms<'_> {
             let trace = self.tracer.as_ref().and_then(|tracer| tracer.publish(&request.message, reply));
             let reply = std::mem::replace(reply, PublishReply::unheard());
             let payload_bytes = request.payload_bytes();
-            match self.policy.check_publish(request, payload_bytes) {
+            match self.check(request, payload_bytes) {
                 Err(refusal) => reply.answer(Err(refusal)),
-                Ok(()) => {
-                    if !proposals.last().is_some_and(|last| self.go_together(last, request, payload_bytes)) {
+                Ok(conditions) => {
+                    let joins = |last| conditions.is_empty() && self.go_together(last, request, payload_bytes);
+                    if !proposals.last().is_some_and(joins) {
                         // The messages that follow are probably similar.
-                        let alike = missing.min(self.batch_messages_max);
+                        let alike = if conditions.is_empty() { missing.min(self.batch_messages_max) } else { 1 };
                         let room = payload_bytes.saturating_add(RECORD_OVERHEAD_BYTES).saturating_mul(alike);
                         let room = room.min(TOGETHER_BYTES_MAX.max(payload_bytes));
                         proposals.push(Proposal::for_first(request, room, permit.clone(), self.now));
                     }
                     let last = proposals.last_mut().expect("one was pushed if there was none");
                     last.origin.traces.extend(trace);
-                    last.add(request, payload_bytes, reply, self.compares_ids);
+                    last.claims.subjects.conditions = conditions;
+                    last.add(request, payload_bytes, reply, self);
                 }
             }
             missing -= 1;
         }
         proposals
+    }
+
+    /// Returns what the publisher expects of a JetStream stream.
+    #[inline]
+    fn check(&self, request: &Publish, payload_bytes: usize) -> Result<Vec<Condition>, PublishError> {
+        self.policy.check_publish(request, payload_bytes)?;
+        self.jetstream.as_ref().map_or(Ok(Vec::new()), |settings| subject_claims::check_publish(settings, request))
     }
 
     /// Makes a proposal of a batch that a client has encoded, or refuses the batch.
@@ -115,10 +129,17 @@ impl Terms<'_> {
         let PublishBatch { batch: mut checked, ack_policy, stamp, owner, taken_over_at, order } = publish;
         let (batch, expected_offset) = (&mut checked.encoded, checked.expected_offset);
         let traces = self.tracer.as_ref().map(|tracer| tracer.publish_batch(batch, &mut reply)).unwrap_or_default();
-        if let Err(refusal) = check_stamp(stamp, ack_policy) {
-            reply.answer(Err(refusal));
-            return None;
-        }
+        let subjects = match self.jetstream.as_ref().filter(|_| checked.writer != Writer::Inflow) {
+            Some(settings) => SubjectClaims::of_batch(settings, batch),
+            None => Ok(SubjectClaims::default()),
+        };
+        let subjects = match check_stamp(stamp, ack_policy).and(subjects) {
+            Ok(subjects) => subjects,
+            Err(refusal) => {
+                reply.answer(Err(refusal));
+                return None;
+            }
+        };
         // A copy brings the stamp that it has in its log.
         let is_copy = matches!(checked.writer, Writer::Inflow | Writer::Merge(_));
         let stamp = if is_copy { batch.producer().and_then(stored_stamp) } else { stamp };
@@ -138,6 +159,7 @@ impl Terms<'_> {
                 is_kafka,
                 is_transactional,
                 taken_over_at,
+                subjects,
             },
             ack_policy,
             expected_offset: expected_offset.map_or(-1, |offset| i64::try_from(offset.get()).unwrap_or(i64::MAX)),
@@ -152,6 +174,7 @@ impl Terms<'_> {
         let count = before.records.record_count();
         !self.policy.expects_offsets()
             && !before.claims.is_atomic
+            && before.claims.subjects.conditions.is_empty()
             && request.rest.is_none()
             && before.claims.is_continued_by(count, request.stamp)
             && before.claims.refuses_duplicate == refuses_duplicate(request.message.header_pairs())
@@ -240,22 +263,25 @@ impl GatheredProposal {
         }
     }
 
-    fn add(&mut self, request: &mut Publish, payload_bytes: usize, reply: PublishReply, compares_ids: bool) {
+    fn add(&mut self, request: &mut Publish, payload_bytes: usize, reply: PublishReply, terms: &Terms<'_>) {
         self.reply.answers_also(self.records.record_count(), reply);
         self.payload_bytes += payload_bytes;
         let Publish { message, arrived_on, reply_subject, rest, .. } = request;
-        self.push(message, arrived_on.as_ref(), std::mem::take(reply_subject), compares_ids);
+        self.push(message, arrived_on.as_ref(), std::mem::take(reply_subject), terms);
         for message in rest.as_deref().unwrap_or_default() {
-            self.push(&mut message.clone(), arrived_on.as_ref(), Bytes::new(), compares_ids);
+            self.push(&mut message.clone(), arrived_on.as_ref(), Bytes::new(), terms);
         }
     }
 
     #[inline]
-    fn push(&mut self, message: &mut Message, arrived_on: Option<&Subject>, reply_subject: Bytes, compares_ids: bool) {
-        if compares_ids && !message.headers.is_empty() {
+    fn push(&mut self, message: &mut Message, arrived_on: Option<&Subject>, reply_subject: Bytes, terms: &Terms<'_>) {
+        if terms.compares_ids && !message.headers.is_empty() {
             self.claims.add_id_of(self.records.record_count(), message);
         }
         set_own_headers(&mut message.headers, arrived_on, reply_subject);
+        if terms.jetstream.is_some() {
+            self.claims.subjects.add(message);
+        }
         let pushed = self.records.push(message.key.as_deref(), &message.value, &message.headers);
         pushed.expect("the policy has refused what no batch can hold");
     }

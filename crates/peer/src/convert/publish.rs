@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use liftbridge_auth::Owner;
 use liftbridge_broker::{
-    Acked, Copies, Duplicate, MetadataUnavailable, PartitionRoute, Publish, PublishError, PublishOutcome, QueuedOutcome,
+    Acked, Classified, Copies, Duplicate, JetStreamRefusal, MetadataUnavailable, PartitionRoute, Publish, PublishError,
+    PublishOutcome, QueuedOutcome,
 };
 use liftbridge_proto::v1;
 use liftbridge_proto::v1::forwarded_outcome::Outcome;
@@ -236,6 +237,7 @@ fn refusal(error: PublishError) -> v1::PublishRefusal {
         PublishError::UnknownProducer => Reason::UnknownProducer(NOTHING),
         PublishError::TooManyProducers => Reason::TooManyProducers(NOTHING),
         PublishError::StampsLost => Reason::StampsLost(NOTHING),
+        PublishError::JetStream(refusal) => Reason::Jetstream(refusal.class().reason.to_owned()),
         PublishError::PartlyStored => Reason::PartlyStored(NOTHING),
         PublishError::Transaction(error) => Reason::Transaction(transactions::wire_refusal(error)),
         PublishError::NotCommitted => Reason::NotCommitted(NOTHING),
@@ -293,6 +295,7 @@ fn error(reason: Reason) -> PublishError {
         Reason::UnknownProducer(_) => PublishError::UnknownProducer,
         Reason::TooManyProducers(_) => PublishError::TooManyProducers,
         Reason::StampsLost(_) => PublishError::StampsLost,
+        Reason::Jetstream(reason) => JetStreamRefusal::with_reason(&reason).map_or(PublishError::Closed, Into::into),
         Reason::PartlyStored(_) => PublishError::PartlyStored,
         Reason::Transaction(reason) => PublishError::Transaction(transactions::refusal(&reason)),
         Reason::NotCommitted(_) => PublishError::NotCommitted,
@@ -415,6 +418,7 @@ mod tests {
             PublishError::UnknownProducer,
             PublishError::TooManyProducers,
             PublishError::StampsLost,
+            JetStreamRefusal::BytesFull.into(),
             PublishError::PartlyStored,
             PublishError::Transaction(liftbridge_transactions::TransactionError::StillOpen),
             PublishError::NotCommitted,

@@ -205,6 +205,8 @@ fn wire_progress(progress: Progress) -> v1::QueueProgress {
         blocked: progress.blocked,
         first_blocked: progress.first_blocked.map(Offset::get),
         has_unsaved_changes: progress.has_unsaved_changes,
+        redelivered: progress.redelivered,
+        released: progress.released,
         trouble: progress.trouble,
     }
 }
@@ -223,6 +225,8 @@ fn progress(wire: v1::QueueProgress) -> Result<Progress, Malformed> {
         blocked: wire.blocked,
         first_blocked: wire.first_blocked.map(Offset::new),
         has_unsaved_changes: wire.has_unsaved_changes,
+        redelivered: wire.redelivered,
+        released: wire.released,
         trouble: wire.trouble,
     })
 }

@@ -175,11 +175,12 @@ impl Dispatcher {
         self.on_delivery(worker, RangeKind::of(first));
         self.end_handover(stream_partition);
 
+        let is_jetstream_consumer = self.is_jetstream_consumer();
         let partition = self.partitions.get_mut(&stream_partition)?;
         // The new serial expires the tickets of earlier deliveries, so only one worker can settle a message.
         partition.last_serial += 1;
-        let serial = partition.last_serial;
-        let until = self.now + millis(self.settings.lock);
+        let serial = if is_jetstream_consumer { partition.head.totals.delivered + 1 } else { partition.last_serial };
+        let until = self.now + millis(self.settings.lock_of(tries));
         let mut offsets = Vec::with_capacity(chosen.len());
         for pending in chosen {
             partition.head.totals.delivered += pending.count();

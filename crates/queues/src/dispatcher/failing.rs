@@ -59,6 +59,9 @@ impl Dispatcher {
 
     /// Raises the suspicion if the failure may be another message's fault, and takes such a last attempt back.
     fn assign_blame(&mut self, stream_partition: StreamPartition, pending: &mut PendingRange, ending: Ending) {
+        if self.is_jetstream_consumer() {
+            return;
+        }
         let Some(worker) = pending.holder().filter(|worker| *worker != ABSENT_WORKER) else { return };
         let kind = self.workers.kind_of(worker);
         if ending == Ending::Answered && kind == WorkerKind::IndependentJobs {
@@ -127,7 +130,10 @@ impl Dispatcher {
     /// Schedules the next attempt, or begins dead-lettering after the last one.
     fn fail(&mut self, stream_partition: StreamPartition, pending: PendingRange, error: &str, delay: Option<Duration>) {
         // In a queue with reports, a retry only postpones a report. It must never run out of attempts.
-        if pending.tries >= self.settings.tries && !self.settings.reports {
+        if !self.settings.allows_attempt_after(pending.tries) && !self.settings.reports {
+            if self.is_jetstream_consumer() {
+                self.exhausted.push(super::Exhausted { offsets: pending.offsets.clone(), tries: pending.tries });
+            }
             return self.fail_permanently(stream_partition, pending, Reason::Tries, error);
         }
         let delay = millis(delay.unwrap_or_else(|| retry_delay(&self.settings, pending.tries, pending.offsets.start)));

@@ -4,6 +4,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::ops::Range;
 use std::time::Duration;
 
+use liftbridge_commitlog::kafka_time;
 use liftbridge_types::Offset;
 
 use super::workers::Worker;
@@ -66,7 +67,8 @@ impl Dispatcher {
 
     /// The same without any change.
     pub(super) fn offer_for(&self, id: WorkerId, buffered: &[StreamPartition]) -> Option<Offer> {
-        if self.settings.is_paused {
+        let is_paused_for_now = self.settings.paused_until.is_some_and(|end| self.deferred.now() < kafka_time(end));
+        if self.settings.is_paused || is_paused_for_now {
             return None;
         }
         let worker = self.workers.all.get(&id)?;

@@ -29,11 +29,16 @@ impl Dispatcher {
     }
 
     /// Gives up the messages before `log_start` that wait, so that they no longer fill `open-max` or hold a key. One in
-    /// flight can still be acked.
+    /// flight can still be acked, except in a JetStream consumer, whose clients expect a purge to end it.
     pub fn drop_removed(&mut self, stream_partition: StreamPartition, log_start: Offset) {
         let removed = Offset::ZERO..log_start;
-        let waits = |pending: &PendingRange| matches!(pending.phase, Phase::Available | Phase::Waiting { .. });
-        for pending in self.pending.cut(stream_partition, &removed, waits) {
+        let is_jetstream_consumer = self.is_jetstream_consumer();
+        let is_given_up = |pending: &PendingRange| match pending.phase {
+            Phase::Available | Phase::Waiting { .. } => true,
+            Phase::InFlight { .. } => is_jetstream_consumer,
+            Phase::DeadLettering { .. } => false,
+        };
+        for pending in self.pending.cut(stream_partition, &removed, is_given_up) {
             self.miss(stream_partition, &pending.offsets);
         }
 

@@ -30,10 +30,11 @@ pub enum NotHeld {
 impl Dispatcher {
     /// Applies a verdict to the messages whose ticket counts. A late one counts until its message is redelivered, or
     /// is being dead-lettered.
-    pub fn settle(
-        &mut self,
-        Settlement { stream_partition, offsets, serial, verdict }: &Settlement,
-    ) -> AppliedSettlement {
+    pub fn settle(&mut self, settlement: &Settlement) -> AppliedSettlement {
+        if self.is_jetstream_consumer() {
+            return self.settle_without_ticket(settlement);
+        }
+        let Settlement { stream_partition, offsets, serial, verdict } = settlement;
         // An ack after the lock has expired still avoids a redelivery. But an expired lock cannot be extended.
         let ticket_counts = |pending: &PendingRange| {
             let is_locked = matches!(pending.phase, Phase::InFlight { .. });
@@ -118,7 +119,7 @@ impl Dispatcher {
             Verdict::Reject { error, reason } => self.fail_permanently(stream_partition, pending, *reason, error),
             Verdict::Extend => {
                 if let Phase::InFlight { until, .. } = &mut pending.phase {
-                    *until = self.now + millis(self.settings.lock);
+                    *until = self.now + millis(self.settings.lock_of(pending.tries));
                 }
                 self.on_lock_changed(stream_partition, &pending.offsets);
                 self.pending.put(stream_partition, pending);

@@ -32,6 +32,7 @@ pub(super) async fn alter(
     for completion in begun {
         completion.await;
     }
+    replicas.route_jetstream_subjects(Some(&here), Some(&altered));
     replicas.subscriber_changes.tell(altered.id);
 }
 

@@ -21,6 +21,7 @@ use super::{FoundPositions, Outputs, PositionKind, Positions, QueueDefinition};
 use crate::broker::LinkCalls;
 use crate::links::queue_states::StateSummary;
 use crate::queue_state::topic_filter::is_shared_subscription;
+use crate::queue_state::topic_filter::stays_in_its_cluster;
 use crate::streams::CURSORS;
 
 /// How long one partition of a table may take. The server that has asked must still get the others.
@@ -138,10 +139,10 @@ impl LinkCalls<'_> {
         Outputs::Streams(names)
     }
 
-    /// The queues that read one of these streams, and that links copy and move. MQTT's shared subscriptions are not
-    /// among them.
+    /// The queues that read one of these streams, and that links copy and move. MQTT's shared subscriptions and
+    /// JetStream's consumers are not among them.
     pub fn copied_queues(self, streams: &BTreeSet<String>) -> Vec<Arc<Queue>> {
-        self.queues_in(streams).filter(|queue| !is_shared_subscription(queue)).collect()
+        self.queues_in(streams).filter(|queue| !stays_in_its_cluster(queue)).collect()
     }
 
     fn queues_in(self, streams: &BTreeSet<String>) -> impl Iterator<Item = Arc<Queue>> {

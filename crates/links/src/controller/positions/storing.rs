@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use liftbridge_broker::{LinkError, Outputs, PositionCopy, PositionKind, Positions, is_shared_subscription};
+use liftbridge_broker::{LinkError, Outputs, PositionCopy, PositionKind, Positions, stays_in_its_cluster};
 use liftbridge_metadata_raft::QueueOwner;
 use liftbridge_proto::v1::LinkQuestion;
 use liftbridge_types::{PartitionId, SettingDefinition, StreamId, StreamSetting};
@@ -324,7 +324,7 @@ impl LinkController {
             belongs_to_link: own.owner() == Some(QueueOwner::of_link(&self.link.name)),
             // A shared subscription has no positions here, but the source's queue of its name must not replace it.
             is_unused: sources.len() == stream_count
-                && !is_shared_subscription(&own)
+                && !stays_in_its_cluster(&own)
                 && !copied.own.groups.iter().any(|group| is_namesake(group) && group.is_own),
         })
     }

@@ -113,6 +113,13 @@ pub(super) const KEYS: &[Key] = &[
         "Most memory for the states of queues. A pending message counts 256 bytes. At the limit the backlog waits.",
     ),
     works(
+        "limits.subjects.bytes",
+        Kind::Size(MIB, i64::MAX),
+        "512MiB",
+        "Most memory for the indexes of JetStream streams. A subject counts about 150 bytes. At the limit, messages \
+         with new subjects are refused.",
+    ),
+    works(
         "limits.history.bytes",
         Kind::Size(0, i64::MAX),
         "32MiB",

@@ -1,0 +1,205 @@
+//! The streams of JetStream's API, as the broker keeps them. The protocol is in `liftbridge-jetstream`, and the queues
+//! behind its consumers are in `queues/consumers`.
+
+mod upkeep;
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use liftbridge_auth::Owner;
+use liftbridge_boxed::boxed;
+use liftbridge_metadata_raft::{Command, JETSTREAM_LEVEL, LogIndex, Stream, TrimPartition};
+use liftbridge_partition::Partition;
+use liftbridge_subject_index::{NotLoaded, SubjectIndex};
+use liftbridge_types::Timestamp;
+use liftbridge_types::{BrokerId, JetStreamSettings, PartitionId, StreamId};
+use thiserror::Error;
+use tokio::time::timeout;
+
+use crate::broker::JetStreamCalls;
+use crate::errors::LevelNotReached;
+use crate::jetstream_service::JetStreamService;
+use crate::peers::calls::AskJetStream;
+use crate::streams::Purpose;
+
+pub(crate) use upkeep::keep_indexes;
+
+/// How long a question waits for the index. Its rebuild goes on without the question.
+const INDEX_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A stream cannot be asked now. It may be a moment later.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("{0}")]
+pub struct JetStreamUnavailable(pub String);
+
+impl JetStreamUnavailable {
+    fn because(reason: impl ToString) -> Self {
+        Self(reason.to_string())
+    }
+}
+
+/// How long a question to a subject index may take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IndexEffort {
+    /// Its time has a small bound.
+    Small,
+    /// Its time grows with the stream, so it is a job of the compute pool.
+    Large,
+}
+
+impl JetStreamCalls<'_> {
+    /// From now on, this service answers the other servers and publishes advisories.
+    pub fn serve(self, service: Weak<dyn JetStreamService>) {
+        let _ = self.node.jetstream.set(service);
+    }
+
+    /// Checks that all servers of the cluster know JetStream's streams.
+    ///
+    /// # Errors
+    /// When some server is too old for them.
+    pub fn check_level(self) -> Result<(), LevelNotReached> {
+        self.broker.check_level(JETSTREAM_LEVEL)
+    }
+
+    /// The JetStream stream with this name, as far as this server knows now.
+    pub fn stream(self, name: &str) -> Option<Arc<Stream>> {
+        self.broker.agreed(name).filter(|stream| JetStreamSettings::are_in(&stream.overrides.topic_configs))
+    }
+
+    /// The same, but it waits a moment for a stream that another server has just created.
+    #[boxed]
+    pub async fn find_stream(self, name: &str) -> Option<Arc<Stream>> {
+        self.node.replicas.hear_until(|| self.broker.agreed(name).is_some()).await;
+        self.stream(name)
+    }
+
+    /// The time by the server's clock.
+    pub fn now(self) -> Timestamp {
+        self.node.replicas.clock.now()
+    }
+
+    /// All JetStream streams, by name.
+    pub fn streams(self) -> Vec<Arc<Stream>> {
+        let state = self.node.member.metadata.state();
+        state.streams().iter().filter(|it| JetStreamSettings::are_in(&it.overrides.topic_configs)).cloned().collect()
+    }
+
+    /// How far this server has followed the metadata.
+    pub fn metadata_index(self) -> LogIndex {
+        self.node.member.agreement.carried_out()
+    }
+
+    /// Returns when this server has followed the metadata beyond `index`. Never returns once the server has stopped.
+    #[boxed]
+    pub async fn until_metadata_beyond(self, index: LogIndex) {
+        if self.node.member.agreement.carried_out_after(index).await.is_none() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// The server that leads a stream.
+    pub fn leader_of(self, stream: StreamId) -> Option<BrokerId> {
+        self.node.replicas.streams.get_by_id(stream)?.partitions.first()?.leader()
+    }
+
+    /// The other servers that run.
+    pub fn other_servers(self) -> Vec<BrokerId> {
+        let state = self.node.member.metadata.state();
+        let running = state.brokers().iter().filter(|(id, broker)| !broker.fenced && *id != self.broker.id());
+        running.map(|(id, _)| id.clone()).collect()
+    }
+
+    /// Asks the service on another server.
+    ///
+    /// # Errors
+    /// When that gives no answer.
+    #[boxed]
+    pub async fn ask(self, server: &BrokerId, question: Bytes) -> Result<Bytes, JetStreamUnavailable> {
+        let answer =
+            self.node.member.ask(server, AskJetStream(question)).await.map_err(JetStreamUnavailable::because)?;
+        answer.ok_or_else(|| JetStreamUnavailable(format!("server `{server}` is starting")))
+    }
+
+    pub(crate) async fn answer_here(self, question: Bytes) -> Option<Bytes> {
+        Some(self.node.jetstream_service()?.answer(question).await)
+    }
+
+    /// Asks the index of a stream that this server leads. It has every message that was acknowledged before the call.
+    ///
+    /// # Errors
+    /// When this server does not certainly lead the stream, or its index is being rebuilt.
+    pub async fn ask_index<T: Send + 'static>(
+        self,
+        stream: StreamId,
+        owner: Option<&Owner>,
+        effort: IndexEffort,
+        question: impl Fn(&SubjectIndex) -> Result<T, NotLoaded> + Send + Sync + 'static,
+    ) -> Result<T, JetStreamUnavailable> {
+        let question = Arc::new(question);
+        let asking = async {
+            loop {
+                let replica = self.refreshed_replica(stream).await?;
+                let job = {
+                    let replica = Arc::clone(&replica);
+                    let question = Arc::clone(&question);
+                    move || replica.with_index(&*question)
+                };
+                match if effort == IndexEffort::Small { job() } else { self.node.compute.run(owner, job).await } {
+                    Some(Ok(answer)) => return Ok(answer),
+                    Some(Err(lack)) => replica.load_into_index(lack).await.map_err(JetStreamUnavailable::because)?,
+                    None => {}
+                }
+                tokio::task::yield_now().await;
+            }
+        };
+        let too_late = |_| Err(JetStreamUnavailable::because("the index of its subjects is being rebuilt"));
+        timeout(INDEX_TIMEOUT, asking).await.unwrap_or_else(too_late)
+    }
+
+    #[boxed]
+    async fn refreshed_replica(self, stream: StreamId) -> Result<Arc<Partition>, JetStreamUnavailable> {
+        let no_leader = || JetStreamUnavailable::because("its leader is changing");
+        let stream = self.node.replicas.streams.get_by_id(stream).ok_or_else(no_leader)?;
+        let partition = stream.partitions.first().ok_or_else(no_leader)?;
+        if partition.is_pausing() {
+            return Err(JetStreamUnavailable::because("the stream is paused: `streams resume` opens it again"));
+        }
+        partition.wait_for_certain_replica().await;
+        let replica = partition.replica_for(Purpose::Answer).ok_or_else(no_leader)?;
+        // A new leader may not know yet all that its predecessor has committed.
+        loop {
+            let changed = replica.published_state().changed();
+            let seen = replica.published_state().seen();
+            if !seen.leads {
+                return Err(no_leader());
+            }
+            if seen.high_watermark >= seen.led_from {
+                break;
+            }
+            changed.await;
+        }
+        replica.refresh_index().await.map_err(JetStreamUnavailable::because)?;
+        Ok(Arc::clone(replica))
+    }
+
+    /// Removes for good what the limits of a stream hide. This server must lead it. Call this before a limit is raised,
+    /// or those messages would return after a restart.
+    ///
+    /// # Errors
+    /// See [`Self::ask_index`]. Also when the cluster cannot commit the change.
+    #[boxed]
+    pub async fn store_start(self, id: StreamId) -> Result<(), JetStreamUnavailable> {
+        let start = self.ask_index(id, None, IndexEffort::Small, |index| Ok(index.start())).await?;
+        let name = self.node.replicas.streams.get_by_id(id).map(|stream| stream.name.clone());
+        let stream = name.and_then(|name| self.broker.agreed(name.as_str())).filter(|stream| stream.id == id);
+        // What only the servers write to is trimmed with its source.
+        let Some(stream) = stream.filter(|stream| !stream.overrides.topic_configs.has_inflow()) else { return Ok(()) };
+        if stream.partitions.first().is_some_and(|partition| partition.trimmed_to < start) {
+            let trim = TrimPartition { partition: stream.name_of(PartitionId::default()), start };
+            let uncommitted = |_| JetStreamUnavailable::because("the cluster cannot commit a change now");
+            self.broker.reach(Command::TrimPartition(trim)).await.map_err(uncommitted)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,235 @@
+//! Keeps the subject index of a JetStream stream up to date with the committed messages of its log.
+//!
+//! The index says what it lacks, and whoever needs it reads that. The leader does so with each commit, from memory, so
+//! that the stream is within its limits before a publisher gets its ack. `read/indexed` does the rest: rebuilding,
+//! following on the other replicas, and reading the archive.
+
+use std::borrow::Cow;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use liftbridge_auth::Owner;
+use liftbridge_commitlog::{Batch, BatchError, LogView, OpenBatch, RecordView};
+use liftbridge_pool::Claim;
+use liftbridge_subject_index::{IndexedMessage, NotLoaded, SubjectIndex, counted_bytes, header_block_bytes};
+use liftbridge_types::{JetStreamSettings, Offset, Timestamp};
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard, RwLock};
+
+use crate::server_resources::ServerResources;
+use crate::state::PublishedState;
+
+/// The size of one read for the index.
+pub(crate) const READ_BYTES: usize = 1024 * 1024;
+/// A turn reads no more than this from the files. Publishers wait meanwhile.
+const TURN_READ_BYTES_MAX: usize = 24 * 1024 * 1024;
+/// An index that is behind by more messages is being rebuilt, and a turn does not help with that.
+const TURN_MESSAGES_MAX: u64 = 100_000;
+/// How long a commit waits for a search of the index. After that, the next search hides what is beyond the limits.
+const COMMIT_WAIT: Duration = Duration::from_millis(2);
+/// The claim on memory changes in steps of this size.
+const CLAIM_STEP: usize = 16 * 1024;
+
+/// What only the partition of a JetStream stream has.
+#[derive(Debug)]
+pub(crate) struct Indexing {
+    settings: RwLock<Arc<JetStreamSettings>>,
+    held: Mutex<Option<HeldIndex>>,
+    /// Whether the index has more memory than its share.
+    is_full: AtomicBool,
+    /// Held by the one task that reads for the index.
+    pub(crate) reading: tokio::sync::Mutex<()>,
+}
+
+#[derive(Debug)]
+pub(crate) struct HeldIndex {
+    pub(crate) index: SubjectIndex,
+    /// See `StateSnapshot::generation`.
+    generation: u64,
+    memory: Claim,
+}
+
+/// Messages that the index needs.
+#[derive(Clone, Debug)]
+pub(crate) enum Lack {
+    /// It has not seen them yet. It can take them in parts.
+    New(Range<Offset>),
+    /// They are one of its blocks, so it needs all of them at once.
+    Block(Range<Offset>),
+}
+
+impl Lack {
+    pub(crate) fn offsets(&self) -> &Range<Offset> {
+        let (Self::New(offsets) | Self::Block(offsets)) = self;
+        offsets
+    }
+}
+
+/// The log that an index is about, at one moment.
+#[derive(Clone, Copy)]
+pub(crate) struct IndexedLog<'a> {
+    pub(crate) server: &'a ServerResources,
+    pub(crate) state: &'a PublishedState,
+    pub(crate) view: &'a LogView,
+    pub(crate) generation: u64,
+    /// The end of the messages that readers get.
+    pub(crate) end: Offset,
+}
+
+impl Indexing {
+    pub(crate) fn new(settings: JetStreamSettings) -> Self {
+        Self {
+            settings: RwLock::new(Arc::new(settings)),
+            held: Mutex::default(),
+            is_full: AtomicBool::new(false),
+            reading: tokio::sync::Mutex::default(),
+        }
+    }
+
+    pub(crate) fn settings(&self) -> Arc<JetStreamSettings> {
+        Arc::clone(&self.settings.read())
+    }
+
+    pub(crate) fn set_settings(&self, settings: JetStreamSettings) {
+        *self.settings.write() = Arc::new(settings);
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_full.load(Ordering::Relaxed)
+    }
+
+    /// Drops the index if it has messages from `end` on, because the log no longer has those.
+    pub(crate) fn forget_from(&self, end: Offset) {
+        self.held.lock().take_if(|held| held.index.end() > end);
+    }
+
+    /// The index as it is, if there is one.
+    pub(crate) fn held(&self) -> Option<MappedMutexGuard<'_, HeldIndex>> {
+        MutexGuard::try_map(self.held.lock(), Option::as_mut).ok()
+    }
+
+    /// The index of this log. It is empty if the log was opened again since.
+    pub(crate) fn lock(&self, log: IndexedLog<'_>) -> MappedMutexGuard<'_, HeldIndex> {
+        self.of_log(self.held.lock(), log)
+    }
+
+    fn of_log<'a>(
+        &self,
+        held: MutexGuard<'a, Option<HeldIndex>>,
+        log: IndexedLog<'_>,
+    ) -> MappedMutexGuard<'a, HeldIndex> {
+        MutexGuard::map(held, |held| {
+            held.take_if(|held| held.generation != log.generation);
+            held.get_or_insert_with(|| HeldIndex {
+                index: SubjectIndex::new(log.state.log_start(log.view)),
+                generation: log.generation,
+                memory: log.server.subject_memory.claim(Owner::parse(&self.settings().creator).as_ref()),
+            })
+        })
+    }
+
+    /// Takes in what the log has removed, and hides what is beyond the limits. `None` if the index is up to date then.
+    pub(crate) fn advance(&self, held: &mut HeldIndex, log: IndexedLog<'_>) -> Option<Lack> {
+        let index = &mut held.index;
+        // A clock that is far ahead must not hide messages, because a trim would then delete them.
+        let now = log.server.clock.is_confirmed().then(|| log.server.now());
+        let lack = match index.remove_before(log.state.log_start(log.view)) {
+            Err(NotLoaded(offsets)) => Some(Lack::Block(offsets)),
+            Ok(()) if index.end() < log.end => Some(Lack::New(index.end()..log.end)),
+            Ok(()) => index.enforce(&self.settings(), now).err().map(|NotLoaded(offsets)| Lack::Block(offsets)),
+        };
+        if index.hidden_bytes() > 0 {
+            log.state.show_visible_start(index.start());
+        }
+        let bytes = index.memory_bytes().next_multiple_of(CLAIM_STEP);
+        let fits = bytes == held.memory.size() || held.memory.try_resize(bytes);
+        self.is_full.store(!fits, Ordering::Relaxed);
+        lack
+    }
+
+    /// Follows a commit, as far as the newest messages are in memory.
+    pub(crate) fn follow_commit(&self, log: IndexedLog<'_>) {
+        let Some(held) = self.held.try_lock_for(COMMIT_WAIT) else { return };
+        let mut held = self.of_log(held, log);
+        if held.index.end() >= log.end || log.view.read_tail(held.index.end(), log.end, 0).is_some() {
+            self.catch_up(&mut held, log);
+        }
+    }
+
+    /// Brings the index up to date from the local files, unless that takes long. Returns whether it is up to date.
+    pub(crate) fn catch_up(&self, held: &mut HeldIndex, log: IndexedLog<'_>) -> bool {
+        let mut budget = TURN_READ_BYTES_MAX;
+        while let Some(lack) = self.advance(held, log) {
+            let offsets = lack.offsets();
+            let is_near = offsets.end.since(offsets.start) <= TURN_MESSAGES_MAX;
+            let batches = is_near.then(|| read_locally(log.view, offsets, &mut budget)).flatten();
+            if batches.is_none_or(|batches| held.supply(&lack, &batches, offsets.end).is_err()) {
+                return false;
+            }
+        }
+        true
+    }
+}
+
+impl HeldIndex {
+    /// Gives the index all batches from the start of what it lacks up to `end`.
+    pub(crate) fn supply(&mut self, lack: &Lack, batches: &[Batch], end: Offset) -> Result<(), BatchError> {
+        // The index may have been dropped and begun again while the batches were read.
+        if lack.offsets().start > self.index.end() {
+            return Ok(());
+        }
+        let opened = open_all(batches)?;
+        let records = opened.iter().flat_map(OpenBatch::records).filter(|record| record.offset < end);
+        let described = Vec::from_iter(records.map(Described::of));
+        let messages = described.iter().map(Described::message);
+        match lack {
+            Lack::New(_) => {
+                messages.for_each(|message| self.index.push(message));
+                self.index.pass(end);
+            }
+            Lack::Block(offsets) => self.index.load(offsets, messages),
+        }
+        Ok(())
+    }
+}
+
+/// The batches that have messages.
+pub(crate) fn open_all(batches: &[Batch]) -> Result<Vec<OpenBatch>, BatchError> {
+    batches.iter().filter(|batch| !batch.role().is_marker()).map(Batch::open).collect()
+}
+
+/// All batches at these offsets. `None` if the files do not have them, or they exceed the budget.
+pub(crate) fn read_locally(view: &LogView, offsets: &Range<Offset>, budget: &mut usize) -> Option<Vec<Batch>> {
+    let mut batches = Vec::new();
+    let mut next = Some(offsets.start).filter(|start| *start >= view.log_start())?;
+    while next < offsets.end {
+        let read = view.read_tail(next, offsets.end, READ_BYTES);
+        let read = read.or_else(|| view.reader(next).read(offsets.end, READ_BYTES).ok())?;
+        *budget = budget.checked_sub(read.iter().map(|batch| batch.bytes().len()).sum())?;
+        next = read.last()?.header().end_offset();
+        batches.extend(read);
+    }
+    Some(batches)
+}
+
+/// A stored message as the index sees it.
+pub(crate) struct Described<'a> {
+    offset: Offset,
+    time: Timestamp,
+    /// A mirror or an import may have a key that is no text.
+    subject: Cow<'a, str>,
+    bytes: u32,
+}
+
+impl<'a> Described<'a> {
+    pub(crate) fn of(record: RecordView<'a>) -> Self {
+        let key = record.key().unwrap_or_default();
+        let bytes = counted_bytes(key.len(), header_block_bytes(record.headers()), record.value().len());
+        Self { offset: record.offset, time: record.time, subject: String::from_utf8_lossy(key), bytes }
+    }
+
+    pub(crate) fn message(&self) -> IndexedMessage<'_> {
+        IndexedMessage { offset: self.offset, time: self.time, subject: &self.subject, bytes: self.bytes }
+    }
+}

@@ -1,0 +1,107 @@
+//! The subject index for readers. They read what it lacks, from any tier, and then ask it.
+
+use std::sync::Arc;
+
+use liftbridge_commitlog::Batch;
+use liftbridge_subject_index::{NotLoaded, SubjectIndex};
+use liftbridge_types::Offset;
+
+use super::batch_reads::ReadContent;
+use super::reader::ReadFailure;
+use super::visibility::readable_end;
+use crate::indexing::{Indexing, Lack, READ_BYTES};
+use crate::partition::Partition;
+
+impl Partition {
+    /// Returns when the index has all messages that were committed before the call, and hides those beyond the stream's
+    /// limits. After a start, that means reading the whole log. Cancel safe: the next call goes on.
+    ///
+    /// # Errors
+    /// When the log cannot be read, or the stream is no JetStream stream.
+    pub async fn refresh_index(self: &Arc<Self>) -> Result<(), ReadFailure> {
+        let indexing = self.indexing()?;
+        let goal = readable_end(&self.readable()?.0);
+        if self.next_lack(indexing, goal)?.is_none() {
+            return Ok(());
+        }
+        let _reading = indexing.reading.lock().await;
+        while let Some(lack) = self.next_lack(indexing, goal)? {
+            self.supply(indexing, &lack).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether [`Self::refresh_index`] would have to read, and no caller does that already.
+    pub fn is_index_behind(&self) -> bool {
+        let Ok((indexing, (seen, _))) = self.indexing().and_then(|it| Ok((it, self.readable()?))) else { return false };
+        indexing.reading.try_lock().is_ok() && matches!(self.next_lack(indexing, readable_end(&seen)), Ok(Some(_)))
+    }
+
+    /// Looks at the index as it is. `None` if there is none. Commits of the partition wait meanwhile.
+    pub fn with_index<T>(&self, look: impl FnOnce(&SubjectIndex) -> T) -> Option<T> {
+        Some(look(&self.context.indexing.get()?.held()?.index))
+    }
+
+    /// Reads the messages that a question to the index has lacked.
+    ///
+    /// # Errors
+    /// See [`Self::refresh_index`].
+    pub async fn load_into_index(self: &Arc<Self>, NotLoaded(offsets): NotLoaded) -> Result<(), ReadFailure> {
+        let indexing = self.indexing()?;
+        let _reading = indexing.reading.lock().await;
+        self.supply(indexing, &Lack::Block(offsets)).await
+    }
+
+    /// Frees the memory of the index that only earlier questions have needed.
+    pub fn shrink_index(&self) {
+        if let Some(mut held) = self.context.indexing.get().and_then(|indexing| indexing.held()) {
+            held.index.drop_loaded();
+        }
+    }
+
+    fn indexing(&self) -> Result<&Indexing, ReadFailure> {
+        let indexing = self.context.indexing.get().map(|indexing| &**indexing);
+        indexing.ok_or_else(|| ReadFailure::Storage("the stream has no index of subjects".to_owned()))
+    }
+
+    fn next_lack(&self, indexing: &Indexing, goal: Offset) -> Result<Option<Lack>, ReadFailure> {
+        let (seen, view) = self.readable()?;
+        let log = self.context.indexed_log(&view, seen.generation, goal.min(readable_end(&seen)));
+        Ok(indexing.advance(&mut indexing.lock(log), log))
+    }
+
+    /// Does nothing if the log has changed meanwhile. The index then says again what it lacks.
+    async fn supply(self: &Arc<Self>, indexing: &Indexing, lack: &Lack) -> Result<(), ReadFailure> {
+        let (seen, view) = self.readable()?;
+        let offsets = lack.offsets();
+        let mut batches = Vec::new();
+        let mut next = offsets.start;
+        while next < offsets.end && (next == offsets.start || matches!(lack, Lack::Block(_))) {
+            match self.read_for_index(next).await {
+                Ok(read) => {
+                    let Some(last) = read.last() else { return Ok(()) };
+                    next = last.header().end_offset();
+                    batches.extend(read);
+                }
+                Err(ReadFailure::OutOfRange) => return Ok(()),
+                // No reader gets these messages, so they do not count.
+                Err(ReadFailure::Damaged(damaged)) if damaged.end > next => next = damaged.end,
+                Err(failure) => return Err(failure),
+            }
+        }
+        let end = next.min(offsets.end);
+        let (now, _) = self.readable()?;
+        if now.generation == seen.generation && end <= now.log_end {
+            indexing.lock(self.context.indexed_log(&view, seen.generation, end)).supply(lack, &batches, end)?;
+        }
+        // Reads from memory do not wait, and a rebuild must not keep a thread from its other tasks.
+        tokio::task::yield_now().await;
+        Ok(())
+    }
+
+    /// With the messages whose time to live has ended, because the leader has counted them when it committed them.
+    async fn read_for_index(self: &Arc<Self>, start: Offset) -> Result<Vec<Batch>, ReadFailure> {
+        let reader = self.reader_for(None, None, ReadContent::ForCopy)?;
+        Ok(Self::read_once(reader, start, READ_BYTES, ReadContent::ForCopy).await?.batches)
+    }
+}

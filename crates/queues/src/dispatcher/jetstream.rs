@@ -1,0 +1,67 @@
+//! What is different in a queue that is a JetStream consumer.
+//!
+//! - A verdict has no ticket, so it counts for whichever attempt is the present one.
+//! - The serial of a delivery is the consumer sequence of its first message.
+//! - No message becomes a suspect, and an expired lock always uses up its attempt.
+//! - The end of a message's last attempt is announced, because applications build on that advisory.
+
+use std::ops::Range;
+
+use liftbridge_types::{Offset, QueueApi};
+
+use super::{AppliedSettlement, Dispatcher};
+use crate::state::{PendingRange, Phase};
+use crate::ticket::{Settlement, Verdict};
+
+/// Messages whose last attempt has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Exhausted {
+    /// The messages.
+    pub offsets: Range<Offset>,
+    /// How often they were delivered.
+    pub tries: u16,
+}
+
+impl Dispatcher {
+    pub(super) fn is_jetstream_consumer(&self) -> bool {
+        self.settings.api == QueueApi::JetStream
+    }
+
+    /// Applies a verdict to those of its messages that are pending. One that is done stays done, so repeating an ack
+    /// succeeds.
+    pub(super) fn settle_without_ticket(&mut self, settlement: &Settlement) -> AppliedSettlement {
+        let Settlement { stream_partition, offsets, verdict, .. } = settlement;
+        let needs_lock = matches!(verdict, Verdict::Extend | Verdict::Release);
+        let takes_verdict = |pending: &PendingRange| match pending.phase {
+            Phase::InFlight { .. } => true,
+            Phase::Available | Phase::Waiting { .. } => !needs_lock,
+            Phase::DeadLettering { .. } => false,
+        };
+        let mut count = 0;
+        for pending in self.pending.cut(*stream_partition, offsets, takes_verdict) {
+            count += pending.count();
+            self.apply(*stream_partition, pending, verdict);
+        }
+        // No client has seen the consumer sequences of released messages. The newest ones are used again.
+        if let Some(partition) = self.partitions.get_mut(stream_partition).filter(|_| *verdict == Verdict::Release)
+            && settlement.serial.checked_add(count) == Some(partition.head.totals.delivered + 1)
+        {
+            partition.head.totals.delivered = partition.head.totals.delivered.saturating_sub(count);
+        }
+        // A leader that has crashed may have delivered further messages. They come again, so no ack of theirs counts.
+        let next_offset = self.head(*stream_partition).map_or(Offset::ZERO, |head| head.next_offset);
+        let unreached = offsets.start.max(next_offset)..offsets.end;
+        let expired = Vec::from_iter(Some(unreached).filter(|offsets| !offsets.is_empty()));
+        AppliedSettlement { expired, receipt: self.receipt(*stream_partition) }
+    }
+
+    /// Whether [`Self::take_exhausted`] has anything.
+    pub fn has_exhausted(&self) -> bool {
+        !self.exhausted.is_empty()
+    }
+
+    /// The messages of a JetStream consumer that have run out of attempts since the last call.
+    pub fn take_exhausted(&mut self) -> Vec<Exhausted> {
+        std::mem::take(&mut self.exhausted)
+    }
+}

@@ -1,4 +1,4 @@
-//! Acknowledgements to the senders of NATS messages, in their three forms.
+//! Acknowledgements to the senders of NATS messages, in their four forms.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,11 +10,13 @@ use liftbridge_broker::{
 use liftbridge_gate::Protocol;
 use liftbridge_proto::api;
 use liftbridge_types::AckPolicy;
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::ack_policy;
 use crate::dropped::{Dropped, dropped};
 use crate::envelope::{self, EnvelopeKind};
+use crate::jetstream::ApiError;
 use crate::network::Network;
 
 /// The form of an acknowledgement.
@@ -30,6 +32,8 @@ pub(crate) enum AckForm {
     Json,
     /// `+OK orders 0 12 1767225600000000000`, or `-ERR` and the reason.
     Text,
+    /// `{"stream":"orders","seq":13}`, or JetStream's error.
+    JetStream,
 }
 
 /// The address for the acknowledgements of one message. Each partition that the message reaches sends one. Cheap to
@@ -57,6 +61,10 @@ impl Recipient {
     /// The same address for the acknowledgement of a whole atomic batch.
     pub(crate) fn of_batch(&self, id: String, count: usize) -> Self {
         Self(Arc::new(Address { batch: Some((id, count)), ..Address::clone(&self.0) }))
+    }
+
+    pub(crate) fn is_for_jetstream(&self) -> bool {
+        self.0.form == AckForm::JetStream
     }
 
     /// The subject that acknowledgements are sent to.
@@ -124,6 +132,10 @@ impl Acks {
             if acks.leader_answers && matches!(outcome, Err(PublishError::NotLeader)) {
                 return;
             }
+            // JetStream's clients publish again after this answer.
+            if address.form == AckForm::JetStream && outcome.as_ref().is_err_and(has_found_no_leader) {
+                return acks.network.tell_no_responders(&address.inbox);
+            }
             if let Some(answer) = address.answer(&route, &outcome) {
                 acks.network.publish(&address.inbox, answer);
             }
@@ -144,8 +156,15 @@ impl Acks {
             }
             AckForm::Json => json!({ "error": reason.to_string() }).to_string().into(),
             AckForm::Text => format!("-ERR {reason}").into(),
+            // Only an atomic batch is refused in this way.
+            AckForm::JetStream => jetstream_error(&ApiError::new(400, 10176, reason), ""),
         };
         self.network.publish(&address.inbox, answer);
+    }
+
+    /// The same with an error of JetStream's.
+    pub(crate) fn refuse_for_jetstream(&self, recipient: &Recipient, stream: &str, error: &ApiError) {
+        self.network.publish(recipient.inbox(), jetstream_error(error, stream));
     }
 }
 
@@ -179,8 +198,35 @@ impl Address {
                 format!("+OK {stream} {partition} {} {}{mark}", acked.offset, acked.received_at.as_nanos()).into()
             }
             (AckForm::Text, Err(error)) => format!("-ERR {error}").into(),
+            (AckForm::JetStream, Ok(acked)) => self.jetstream_ack(acked),
+            // An error would say that the message is not stored. Its publisher times out instead.
+            (AckForm::JetStream, Err(error)) if error.may_be_stored() => return None,
+            (AckForm::JetStream, Err(error)) => jetstream_error(&ApiError::of_publish(error), stream),
         };
         Some(answer)
+    }
+
+    fn jetstream_ack(&self, acked: &Acked) -> Bytes {
+        #[derive(Serialize)]
+        struct Ack<'a> {
+            stream: &'a str,
+            seq: u64,
+            #[serde(skip_serializing_if = "std::ops::Not::not")]
+            duplicate: bool,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            batch: Option<&'a str>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            count: Option<usize>,
+        }
+        let count = self.batch.as_ref().map(|(_, count)| *count);
+        let ack = Ack {
+            stream: acked.route.stream.as_str(),
+            seq: acked.offset.plus(count.unwrap_or(1) as u64).get(),
+            duplicate: acked.duplicate.is_some(),
+            batch: self.batch.as_ref().map(|(id, _)| id.as_str()),
+            count,
+        };
+        serde_json::to_vec(&ack).expect("texts and numbers can be JSON").into()
     }
 
     fn json_ack(&self, acked: &Acked) -> Value {
@@ -226,6 +272,14 @@ impl Address {
             ..api::Ack::default()
         }
     }
+}
+
+fn has_found_no_leader(error: &PublishError) -> bool {
+    matches!(error, PublishError::NotLeader | PublishError::NoMajority(_) | PublishError::ShuttingDown)
+}
+
+fn jetstream_error(error: &ApiError, stream: &str) -> Bytes {
+    json!({ "error": error, "stream": stream, "seq": 0 }).to_string().into()
 }
 
 fn refused_duplicate(acked: &Acked) -> String {

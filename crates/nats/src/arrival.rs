@@ -31,6 +31,27 @@ pub(crate) struct Arrival<'a> {
     pub(crate) recipient: Option<Recipient>,
 }
 
+/// What becomes of a message that has a reply subject, and asks for no acknowledgement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Requests {
+    /// It is left to the service that responds to it.
+    Left,
+    /// It is taken for a JetStream publish, because its stream has `nats-acks: jetstream`.
+    Answered,
+}
+
+impl Requests {
+    pub(crate) fn apply<'a>(self, mut arrival: Arrival<'a>, reply: Option<&str>) -> Arrival<'a> {
+        if let Some(reply) = reply.filter(|_| self == Self::Answered && arrival.recipient.is_none()) {
+            arrival.message.ack_policy = AckPolicy::All;
+            // The inbox is of no use to readers once it has got the ack.
+            arrival.message.reply_subject = Bytes::new();
+            arrival.recipient = Some(Recipient::new(reply.to_owned(), "", AckPolicy::All, AckForm::JetStream));
+        }
+        arrival
+    }
+}
+
 /// The header asks for an unknown kind of acknowledgement. The message is not stored, because its sender would
 /// never learn that it was.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

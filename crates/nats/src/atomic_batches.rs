@@ -91,16 +91,18 @@ impl AtomicBatches {
         header(message, ID_HEADER).is_some() && broker.check_producers_level().is_ok()
     }
 
-    /// Adds a message to its batch. Returns the batch if the message commits it. Otherwise answers the sender.
+    /// Adds a message to its batch. Returns the batch if the message commits it. Otherwise answers the sender. All
+    /// messages of a batch need the same `subject`. For a JetStream stream that is its name, so any of its subjects do.
     pub(crate) fn take<'a>(
         &self,
         owner: BatchOwner,
         user: Option<&Owner>,
+        subject: &str,
         arrival: Arrival<'a>,
         acks: &Acks,
     ) -> Option<Arrival<'a>> {
         let Arrival { message: last, recipient } = arrival;
-        let taken = self.open.lock().take(owner, user, last.subject, &last.message, Instant::now());
+        let taken = self.open.lock().take(owner, user, subject, &last.message, Instant::now());
         match taken {
             Ok(None) => recipient.iter().for_each(|recipient| acks.confirm_held(recipient)),
             Ok(Some(messages)) => {

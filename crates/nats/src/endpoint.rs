@@ -22,6 +22,7 @@ mod metrics;
 mod neighbours;
 mod operation;
 mod outbox;
+mod outlet;
 mod permissions;
 mod refusal;
 mod router;
@@ -52,8 +53,12 @@ use tokio_util::task::TaskTracker;
 pub use authorization::{Authorization, EndpointSecret, EndpointUser};
 pub use config::{EndpointConfig, EndpointLimits, EndpointTls, HandshakeFirst};
 pub use connect_urls::AdvertisedAddress;
+pub use info::NATS_SERVER;
 pub use listener::SinkFactory;
+pub use message::Message as NatsMessage;
+pub use outlet::{Outlet, Receivers};
 pub use permissions::{Permissions, SubjectRules};
+pub use subscribers::Subscribers;
 
 use crate::LogThrottle;
 use crate::Network;
@@ -69,7 +74,6 @@ use neighbours::Neighbours;
 use neighbours::inbox::NeighbourInbox;
 use router::Router;
 use session::SessionConfig;
-use subscribers::Subscribers;
 use terms::CurrentTerms;
 
 /// The endpoint cannot listen on the configured address.
@@ -143,6 +147,11 @@ impl Endpoint {
     /// The endpoint's subscribers, as a network that streams publish to.
     pub fn network(&self) -> Arc<dyn Network> {
         Arc::new(Subscribers::new(self.dispatch.clone()))
+    }
+
+    /// The same, for JetStream's API.
+    pub fn subscribers(&self) -> Subscribers {
+        Subscribers::new(self.dispatch.clone())
     }
 
     /// Begins to accept clients. They are told the server's id and the cluster's id. Each client's messages go to

@@ -45,6 +45,7 @@ pub mod envelope;
 mod external_subscribers;
 mod headers;
 mod input;
+mod jetstream;
 mod message_sink;
 mod network;
 mod own_messages;
@@ -64,9 +65,11 @@ pub use attachment::{
 };
 pub use endpoint::{
     AdvertisedAddress, Authorization, Endpoint, EndpointConfig, EndpointError, EndpointLimits, EndpointSecret,
-    EndpointTls, EndpointUser, HandshakeFirst, Permissions, SinkFactory, SubjectRules,
+    EndpointTls, EndpointUser, HandshakeFirst, NATS_SERVER, NatsMessage, Outlet, Permissions, Receivers, SinkFactory,
+    SubjectRules, Subscribers,
 };
 pub use external_subscribers::NatsSubscribers;
+pub use jetstream::{API_LEVEL, ApiClient, ApiError, ApiSession, write_header_block};
 pub use message_sink::{Forbidden, MessageSink, Published, Waiting};
 pub use network::Network;
 pub use sender::Sender;

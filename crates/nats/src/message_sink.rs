@@ -37,6 +37,11 @@ pub trait MessageSink: Send {
     /// Whether a partition stores messages on `subject`. Then requests on this subject count as having a responder.
     fn reaches(&mut self, subject: &str) -> bool;
 
+    /// Whether a message on `subject` is a call of the server itself. Then only [`Self::take`] gets it.
+    fn is_call(&self, _subject: &str) -> bool {
+        false
+    }
+
     /// Takes a message, and has the gate decide on it. If this returns a future, the caller must await it before it
     /// calls any other method.
     ///

@@ -55,10 +55,15 @@ impl Sender {
     /// Checks that the server may send the answer for a message on `subject` to `inbox`. The gate's rules count like
     /// those of [`Permissions::allow_answers_on`].
     pub(crate) fn check_answer(&mut self, subject: &str, inbox: &str) -> Result<(), Forbidden> {
+        // A client that may not publish here must not learn from the error that a stream is on the subject.
+        self.check_inbox(inbox).or_else(|forbidden| self.admit_unstored(subject).and(Err(forbidden)))
+    }
+
+    /// The same for the answer to a call of JetStream's API, which needs no right on its subject.
+    pub(crate) fn check_inbox(&self, inbox: &str) -> Result<(), Forbidden> {
         if self.permissions.allow_answers_on(inbox) && self.caller().admit_inbox(inbox).is_ok() {
             return Ok(());
         }
-        // A client that may not publish here must not learn from the error that a stream is on the subject.
-        self.admit_unstored(subject).and(Err(Forbidden::Answer(inbox.to_owned())))
+        Err(Forbidden::Answer(inbox.to_owned()))
     }
 }

@@ -28,6 +28,7 @@ use liftbridge_commitlog::{DirectoryLock, DiskVolume, KeyRing};
 use liftbridge_diagnostics::{Inspector, MetricsPage, RecorderInstalled};
 use liftbridge_gate::Gate;
 use liftbridge_http::{HttpConfig, HttpListener, HttpTls, ServeMqtt};
+use liftbridge_jetstream::JetStream;
 use liftbridge_kafka::{CurrentTls, GroupRules, KafkaConfig, KafkaListener};
 use liftbridge_listener::Tls;
 use liftbridge_mqtt::MqttListener;
@@ -185,8 +186,10 @@ async fn start_and_serve(prepared: Prepared, mut supervisor: Supervisor) -> Resu
     let mut live = Live::start(&config, arguments, process, broker.id().clone());
     tokio::spawn(broker.admin().keep_history());
     edges.guard.begin(&config).await?;
+    // A server without the endpoint may lead a stream of this API, too.
+    let jetstream = JetStream::start(broker.clone(), edges.nats.as_ref().map(|nats| nats.endpoint.subscribers()));
     if let Some(nats) = &mut edges.nats {
-        nats.serve(&broker, &config.namespace, edges.peers.as_ref());
+        nats.serve(&broker, &jetstream, &config.namespace, edges.peers.as_ref());
     }
     let nats_servers =
         NatsServers::attach(config.nats.as_ref(), &broker, &config.namespace, edges.peers.as_ref()).await?;
@@ -215,6 +218,7 @@ async fn start_and_serve(prepared: Prepared, mut supervisor: Supervisor) -> Resu
         reason = broker.expelled() => Some(reason),
     };
     let stopped = stop(&edges, nats_servers, &broker, &mut supervisor, live.stopping).await;
+    jetstream.stop();
     tokio::join!(edges.guard.stop(), live.stop(stopped.deadline));
     match expelled {
         Some(reason) => Err(StartError::Expelled { reason }),

@@ -177,11 +177,13 @@ impl Arrivals {
         let Published { subject, reply, headers, payload } = published;
         let mut headers = headers.as_ref().map(headers::parse).unwrap_or_default();
         own_messages::remove_mark(&mut headers);
-        match arrival::read(subject, reply, headers, payload) {
+        let is_answered = reply.is_some() && self.broker.publishing().answers_requests(subscriber.route());
+        let requests = if is_answered { arrival::Requests::Answered } else { arrival::Requests::Left };
+        match arrival::read(subject, reply, headers, payload).map(|arrival| requests.apply(arrival, reply)) {
             Ok(mut arrival) => {
                 if AtomicBatches::is_part(&arrival.message.message, &self.broker) {
                     let owner = (subscriber.id().0.get(), subscriber.route().partition.get());
-                    arrival = self.batches.take(owner, None, arrival, &self.acks)?;
+                    arrival = self.batches.take(owner, None, subject, arrival, &self.acks)?;
                 }
                 let Arrival { message, recipient } = arrival;
                 let reply = || self.acks.reply(recipient.as_ref(), subscriber.route());

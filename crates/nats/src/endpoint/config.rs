@@ -36,6 +36,8 @@ pub struct EndpointConfig {
     pub frames: Option<Arc<dyn PeerFrames>>,
     /// The address of this endpoint that clients of the other endpoints are told; `None` = they are not told one.
     pub advertised: Option<AdvertisedAddress>,
+    /// Whether clients are told that it has JetStream's API.
+    pub has_jetstream: bool,
 }
 
 /// Limits for clients.
@@ -96,6 +98,7 @@ impl EndpointConfig {
             write_time_max: Duration::from_secs(10),
             frames: None,
             advertised: None,
+            has_jetstream: false,
         }
     }
 }

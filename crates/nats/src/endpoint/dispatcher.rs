@@ -146,7 +146,12 @@ impl Dispatcher {
         self.unflushed = Vec::new();
     }
 
-    fn deliver(&mut self, subscription: &Arc<Subscription>, message: &Message<'_>, except: Option<u64>) -> bool {
+    pub(super) fn deliver(
+        &mut self,
+        subscription: &Arc<Subscription>,
+        message: &Message<'_>,
+        except: Option<u64>,
+    ) -> bool {
         if except == Some(subscription.client.id) {
             return false;
         }
@@ -171,7 +176,12 @@ impl Dispatcher {
     }
 
     /// Delivers a message to one member of a queue group. Members that are gone are skipped.
-    fn deliver_to_one(&mut self, members: &[Arc<Subscription>], message: &Message<'_>, except: Option<u64>) -> bool {
+    pub(super) fn deliver_to_one(
+        &mut self,
+        members: &[Arc<Subscription>],
+        message: &Message<'_>,
+        except: Option<u64>,
+    ) -> bool {
         let (before, from) = members.split_at(self.choose(members.len()));
         from.iter().chain(before).any(|member| self.deliver(member, message, except))
     }

@@ -16,7 +16,7 @@ const PROTOCOL: u8 = 1;
 
 /// The version of nats-server that this core protocol matches. Clients compare it, and name it in errors about
 /// missing features.
-const NATS_SERVER: &str = "2.14.5";
+pub const NATS_SERVER: &str = "2.14.5";
 
 /// The information about this server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -31,6 +31,10 @@ pub(crate) struct Info {
     port: u16,
     headers: bool,
     max_payload: usize,
+    #[serde(skip_serializing_if = "is_false")]
+    jetstream: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    api_lvl: Option<u32>,
     /// Whether the endpoint's own configuration asks for credentials.
     #[serde(skip)]
     auth_required: bool,
@@ -77,6 +81,8 @@ impl Info {
             port: address.port(),
             headers: true,
             max_payload: config.limits.payload_bytes_max,
+            jetstream: config.has_jetstream,
+            api_lvl: config.has_jetstream.then_some(crate::jetstream::API_LEVEL),
             auth_required: false,
             tls_required: false,
             tls_verify: false,

@@ -7,12 +7,22 @@ const FRAMING_BYTES: usize = 64;
 
 /// A message. All parts borrow from what the publisher sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Message<'a> {
-    pub(crate) subject: &'a str,
-    pub(crate) reply: Option<&'a str>,
+pub struct Message<'a> {
+    /// Its subject.
+    pub subject: &'a str,
+    /// Where answers go.
+    pub reply: Option<&'a str>,
     /// The header block from `NATS/1.0` to the empty line.
-    pub(crate) headers: Option<&'a [u8]>,
-    pub(crate) payload: &'a [u8],
+    pub headers: Option<&'a [u8]>,
+    /// Its payload.
+    pub payload: &'a [u8],
+}
+
+impl<'a> Message<'a> {
+    /// What a requester gets when its request has no responder.
+    pub fn no_responders(inbox: &'a str) -> Self {
+        Self { subject: inbox, reply: None, headers: Some(b"NATS/1.0 503\r\n\r\n"), payload: b"" }
+    }
 }
 
 impl Message<'_> {

@@ -20,6 +20,9 @@ const PIECE_BYTES: usize = 64 * 1024;
 /// The size of the first piece for a client. Most clients never have more than this waiting.
 const PIECE_BYTES_MIN: usize = 512;
 
+/// A consumer sends more when no more than this waits.
+const DRAINED_BYTES: usize = 256 * 1024;
+
 /// Why an outbox takes no more bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Closed {
@@ -167,6 +170,7 @@ impl Outbox {
     pub(crate) fn written(&self, mut piece: Vec<u8>) {
         let mut waiting = self.waiting.lock();
         let was_behind = self.is_behind(waiting.bytes);
+        let was_drained = self.is_drained_at(waiting.bytes);
         waiting.bytes = waiting.bytes.saturating_sub(piece.len());
         let bytes = waiting.bytes;
         waiting.share.shrink_to(bytes);
@@ -175,7 +179,7 @@ impl Outbox {
             waiting.spare = Some(piece);
         }
         drop(waiting);
-        if was_behind && !self.is_behind(bytes) {
+        if was_behind && !self.is_behind(bytes) || !was_drained && self.is_drained_at(bytes) {
             self.caught_up.notify_waiters();
         }
     }
@@ -196,6 +200,27 @@ impl Outbox {
         if is_behind {
             told.await;
         }
+    }
+
+    /// Whether the client has read nearly everything, or is gone.
+    pub(crate) fn is_drained(&self) -> bool {
+        let waiting = self.waiting.lock();
+        waiting.closed.is_some() || self.is_drained_at(waiting.bytes)
+    }
+
+    /// Waits until it [is drained](Self::is_drained). Cancel safe.
+    pub(crate) async fn until_drained(&self) {
+        loop {
+            let told = self.caught_up.notified();
+            if self.is_drained() {
+                return;
+            }
+            told.await;
+        }
+    }
+
+    fn is_drained_at(&self, bytes: usize) -> bool {
+        bytes <= DRAINED_BYTES.min(self.bytes_max / 4)
     }
 
     fn is_behind(&self, bytes: usize) -> bool {

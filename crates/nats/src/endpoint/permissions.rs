@@ -24,7 +24,7 @@ impl Permissions {
     /// Whether the server may send an answer to `subject` on behalf of the user. The user must be allowed to
     /// publish or subscribe there. Publishing must not be denied there, because an answer repeats words of the
     /// user's message.
-    pub(crate) fn allow_answers_on(&self, subject: &str) -> bool {
+    pub fn allow_answers_on(&self, subject: &str) -> bool {
         !self.publish.deny(subject) && (self.subscribe.allow(subject) || self.publish.allow(subject))
     }
 }

@@ -11,6 +11,7 @@ use liftbridge_gate::Gate;
 use liftbridge_subject_tree::{ListIndex, SubjectTree, TreeEntry, is_literal};
 use liftbridge_types::BrokerId;
 use parking_lot::RwLock;
+use tokio::sync::Notify;
 
 use crate::endpoint::subscription::Subscription;
 
@@ -59,12 +60,18 @@ pub(crate) struct Router {
     subscribers: RwLock<SubjectTree<Subscriber>>,
     /// Grows with every change.
     version: AtomicU64,
+    /// Notified when a subscriber is added.
+    pub(crate) changed: Notify,
 }
 
 impl Router {
     /// A router without subscribers. Clients get the messages that `gate` allows them.
     pub(crate) fn new(gate: Gate) -> Self {
-        Self { gate, subscribers: RwLock::default(), version: AtomicU64::new(0) }
+        Self { gate, subscribers: RwLock::default(), version: AtomicU64::new(0), changed: Notify::new() }
+    }
+
+    pub(crate) fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
     }
 
     /// Adds a subscriber to a legal subject.
@@ -72,6 +79,7 @@ impl Router {
         let mut subscribers = self.subscribers.write();
         subscribers.insert(subject, subscriber);
         self.version.fetch_add(1, Ordering::Release);
+        self.changed.notify_waiters();
     }
 
     /// Removes a client's subscription. Returns `false` if another task has already removed it.

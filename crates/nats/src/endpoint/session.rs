@@ -34,8 +34,6 @@ use crate::{Forbidden, MessageSink, Published, Waiting};
 use access::Admitted;
 use subscriptions::Subscriptions;
 
-/// The headers that a requester gets when its request has no responder.
-const NO_RESPONDERS: &[u8] = b"NATS/1.0 503\r\n\r\n";
 /// A pause for a quota goes in steps of this length. After each, the client counts as heard, so it does not go stale.
 const PAUSE_STEP: Duration = Duration::from_secs(1);
 
@@ -277,7 +275,8 @@ impl Session {
             return Ok(None);
         }
         let route = self.dispatcher.route(message.subject);
-        let is_stored = route.is_literal && self.sink.reaches(message.subject);
+        let is_call = self.sink.is_call(message.subject);
+        let is_stored = is_call || route.is_literal && self.sink.reaches(message.subject);
         // Streams come first: if they refuse the message, subscribers must not get it either.
         let sender = &mut self.admitted.as_mut().ok_or(Refusal::Unauthorized)?.sender;
         let stored = match is_stored {
@@ -294,6 +293,10 @@ impl Session {
                 return Ok(None);
             }
         };
+        if is_call {
+            self.confirm();
+            return Ok(waiting);
+        }
         let except = (!self.options.echo).then_some(self.client.id);
         let is_delivered = self.dispatcher.dispatch(&route, message, except);
         if let Some(reply) = message.reply.filter(|_| self.options.no_responders && !is_delivered && !is_stored) {
@@ -308,7 +311,7 @@ impl Session {
 
     /// Tells a requester that its request has no responder.
     fn send_no_responders(&mut self, reply: &str) {
-        let answer = Message { subject: reply, reply: None, headers: Some(NO_RESPONDERS), payload: b"" };
+        let answer = Message::no_responders(reply);
         let route = self.dispatcher.route(reply);
         self.dispatcher.answer(&route, &answer, self.client.id);
     }

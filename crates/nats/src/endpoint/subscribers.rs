@@ -8,11 +8,12 @@ use parking_lot::Mutex;
 use crate::Network;
 use crate::endpoint::dispatcher::{Dispatch, Dispatcher};
 use crate::endpoint::message::Message;
+use crate::endpoint::outlet::Outlet;
 use crate::words::LINE_BYTES_MAX;
 
 /// The subscribers of this endpoint and of the cluster's other ones.
 #[derive(Debug)]
-pub(crate) struct Subscribers {
+pub struct Subscribers {
     shared: Dispatch,
     dispatcher: Mutex<Dispatcher>,
 }
@@ -23,6 +24,38 @@ impl Subscribers {
         let dispatcher = Mutex::new(Dispatcher::new(shared.clone(), 0));
         Self { shared, dispatcher }
     }
+
+    /// Sends a message to the subscribers of its subject, on any server. Never waits.
+    pub fn send(&self, message: &Message<'_>) {
+        // A wildcard is allowed here, because a partition on a wildcard subject publishes there. Clients that
+        // subscribe to the same wildcard get the message, as with a NATS server.
+        if !is_legal(message.subject) || message.subject.len() > LINE_BYTES_MAX {
+            return;
+        }
+        let mut dispatcher = self.dispatcher.lock();
+        let route = dispatcher.route(message.subject);
+        dispatcher.dispatch(&route, message, None);
+        // A slow client never makes a stream wait.
+        let _ = dispatcher.flush();
+    }
+
+    /// A way to the subscribers on this server, for one consumer.
+    pub fn outlet(&self, seed: u64) -> Outlet {
+        Outlet::new(Dispatcher::new(self.shared.clone(), seed))
+    }
+
+    /// Changes whenever a subscription begins or ends on this server.
+    pub fn version(&self) -> u64 {
+        self.shared.router.version()
+    }
+
+    /// Returns when [`Self::version`] is another one already, or when the next subscription begins.
+    pub async fn until_changed_since(&self, version: u64) {
+        let changed = self.shared.router.changed.notified();
+        if self.version() == version {
+            changed.await;
+        }
+    }
 }
 
 impl Network for Subscribers {
@@ -31,16 +64,10 @@ impl Network for Subscribers {
     }
 
     fn publish(&self, subject: &str, payload: Bytes) {
-        // A wildcard is allowed here, because a partition on a wildcard subject publishes there. Clients that
-        // subscribe to the same wildcard get the message, as with a NATS server.
-        if !is_legal(subject) || subject.len() > LINE_BYTES_MAX {
-            return;
-        }
-        let message = Message { subject, reply: None, headers: None, payload: &payload };
-        let mut dispatcher = self.dispatcher.lock();
-        let route = dispatcher.route(subject);
-        dispatcher.dispatch(&route, &message, None);
-        // A slow client never makes a stream wait.
-        let _ = dispatcher.flush();
+        self.send(&Message { subject, reply: None, headers: None, payload: &payload });
+    }
+
+    fn tell_no_responders(&self, inbox: &str) {
+        self.send(&Message::no_responders(inbox));
     }
 }

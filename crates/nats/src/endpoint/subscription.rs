@@ -99,6 +99,10 @@ impl Subscription {
         }
     }
 
+    pub(crate) fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
     /// The most memory that this subscription takes.
     pub(crate) fn cost_bytes(&self) -> usize {
         let text = self.sid.len() + self.subject.len() + self.queue.as_ref().map_or(0, |queue| queue.len());

@@ -51,6 +51,8 @@ pub(crate) struct NatsFile {
     pub(crate) advertised: Option<AdvertisedAddress>,
     /// Whether other servers must not tell their clients about this one.
     pub(crate) is_hidden: bool,
+    /// Whether the endpoint goes without JetStream's API.
+    pub(crate) disables_jetstream: bool,
     /// Whether the file contains no settings.
     pub(crate) is_empty: bool,
     /// Warnings for the operator.
@@ -151,6 +153,13 @@ impl NatsFile {
                 "no_advertise" => inner.flag().map(|flag| self.is_hidden = flag),
                 _ => Err(setting.refusal()),
             })?,
+            "jetstream" => {
+                self.disables_jetstream = match setting.text().as_deref() {
+                    Ok("enabled" | "enable" | "true" | "on") => false,
+                    Ok("disabled" | "disable" | "false" | "off") => true,
+                    _ => return Err(setting.invalid("`enabled` or `disabled`: streams are kept in the data directory")),
+                };
+            }
             "write_deadline" => self.write_time_max = Some(setting.duration()?),
             name => match WITHOUT_EFFECT.iter().find(|(without_effect, _)| *without_effect == name) {
                 Some((_, instead)) => {

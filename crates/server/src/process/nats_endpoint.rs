@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use liftbridge_broker::{Broker, PeerFrames};
 use liftbridge_gate::Gate;
+use liftbridge_jetstream::JetStream;
 use liftbridge_listener::Tls;
 use liftbridge_nats::{
     AdvertisedAddress, AtomicBatches, AttachedServers, Endpoint, EndpointConfig, EndpointLimits, EndpointTls,
@@ -32,6 +33,7 @@ pub(super) struct NatsEndpoint {
     /// The path of the file, and its contents at the start.
     file: Option<(PathBuf, NatsFile)>,
     server_tls: Option<Arc<Tls>>,
+    has_jetstream: bool,
 }
 
 impl NatsEndpoint {
@@ -55,6 +57,8 @@ impl NatsEndpoint {
         let advertised = peers.and_then(|peers| {
             advertised(&file, [&listen.host, &config.addresses.advertised_host], peers.advertised_host())
         });
+        // Outside NATS servers may have a JetStream of their own.
+        let has_jetstream = !file.disables_jetstream && config.nats.is_none();
         let unsaid = EndpointConfig::new(bindable(&listen));
         let endpoint = EndpointConfig {
             limits: EndpointLimits { connections_max: file.limits.connections_max.min(connections_max), ..file.limits },
@@ -67,14 +71,26 @@ impl NatsEndpoint {
             write_time_max: file.write_time_max.unwrap_or(unsaid.write_time_max),
             frames: peers.map(|peers| -> Arc<dyn PeerFrames> { peers.tunnels.clone() }),
             advertised,
+            has_jetstream,
             ..unsaid
         };
-        Ok(Some(Self { endpoint: Endpoint::bind(endpoint, gate).await?, file: started_with, server_tls }))
+        Ok(Some(Self {
+            endpoint: Endpoint::bind(endpoint, gate).await?,
+            file: started_with,
+            server_tls,
+            has_jetstream,
+        }))
     }
 
     /// Starts to accept clients. Streams then receive the messages that NATS clients publish, and NATS clients
     /// receive the messages that are published through the API.
-    pub(super) fn serve(&mut self, broker: &Broker, namespace: &str, peers: Option<&PeerListener>) {
+    pub(super) fn serve(
+        &mut self,
+        broker: &Broker,
+        jetstream: &Arc<JetStream>,
+        namespace: &str,
+        peers: Option<&PeerListener>,
+    ) {
         self.endpoint.follow_cluster(broker.clone());
         let network = self.endpoint.network();
         broker.publishing().attach(Arc::new(NatsSubscribers::new(Arc::clone(&network))));
@@ -82,9 +98,14 @@ impl NatsEndpoint {
         let attached_servers = Arc::new(AttachedServers::new(broker, Arc::clone(&network), namespace, peer_address));
         let (id, cluster_id, broker) = (broker.id().clone(), broker.cluster_id(), broker.clone());
         let batches = Arc::new(AtomicBatches::default());
+        let jetstream = self.has_jetstream.then(|| Arc::clone(jetstream));
         let sink = move || -> Box<dyn MessageSink> {
             let (broker, network) = (broker.clone(), Arc::clone(&network));
-            Box::new(SubjectSink::new(broker, network, Arc::clone(&attached_servers), Arc::clone(&batches)))
+            let sink = SubjectSink::new(broker, network, Arc::clone(&attached_servers), Arc::clone(&batches));
+            Box::new(match &jetstream {
+                Some(jetstream) => sink.with_api(jetstream.session()),
+                None => sink,
+            })
         };
         self.endpoint.serve(id.as_str(), &cluster_id, Arc::new(sink));
     }

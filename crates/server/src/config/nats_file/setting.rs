@@ -13,7 +13,7 @@ use crate::config::nats_syntax::{Entry, Value, parse_variable};
 
 /// Names for which another part of this server is responsible, with advice for the user.
 const ELSEWHERE: &[(&[&str], &str)] = &[
-    (&["jetstream", "store_dir", "storedir"], "streams are kept by this server itself: remove it"),
+    (&["store_dir", "storedir"], "streams are kept by this server itself: remove it"),
     (
         &["cluster", "gateway", "leaf", "leafnodes"],
         "servers find each other by `clustering.join`, and share their NATS clients' subjects then: remove it",

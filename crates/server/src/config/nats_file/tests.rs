@@ -215,7 +215,10 @@ fn a_port_may_stand_alone() {
 
 #[test]
 fn unsupported_settings_are_refused_with_their_line_and_advice() {
-    check_refused("port: 1\njetstream {}", "line 2: `jetstream`: streams are kept by this server itself: remove it");
+    check_refused(
+        "port: 1\njetstream {}",
+        "line 2: `jetstream` must be `enabled` or `disabled`: streams are kept in the data directory",
+    );
     check_refused("\n\nhttp: 8222", "line 3: `http`: health and metrics are served at `http.listen`: remove it");
     check_refused("mqtt {}", "line 1: `mqtt` is not a supported nats-server setting: remove it");
     check_refused("tls {cert_file: a}", "line 1: `tls` needs `cert_file` and `key_file`");

@@ -1,0 +1,344 @@
+//! Takes the next messages of a consumer from its queue, or from its position in memory.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use liftbridge_auth::{Authorized, Limit};
+use liftbridge_boxed::boxed;
+use liftbridge_broker::{FetchGoal, Queue, Record, UseQueue, record_bytes};
+use liftbridge_gate::{Caller, Refusal};
+use liftbridge_queues::{Settlement, TakeLimits, Verdict};
+use liftbridge_types::Offset;
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::sleep;
+
+use super::acking::{add_verdict, settle};
+use super::{fetch_of, subject_of};
+use crate::JetStream;
+use crate::consumers::{Consumer, InMemory, Storage};
+use crate::protocol::consumer_config::AckPolicy;
+use crate::protocol::status::Sequences;
+use crate::questions::{Backlog, CountBacklog, Find, Search};
+
+/// The most messages of one take, and about its most bytes.
+pub(super) const TAKE_COUNT_MAX: u64 = 4096;
+const TAKE_BYTES: usize = 512 * 1024;
+/// A wait ends after this long, so that the task notices a client that has gone or lost its rights.
+const ROUND_MAX: Duration = Duration::from_secs(5);
+const ROUND_MIN: Duration = Duration::from_millis(50);
+/// The pause after a leader has not answered.
+const FAILURE_PAUSE: Duration = Duration::from_millis(100);
+
+/// The messages of one consumer, for one task.
+pub(super) struct Feed {
+    service: Arc<JetStream>,
+    pub(super) consumer: Arc<Consumer>,
+    /// The last count of the messages that are not delivered.
+    backlog: Option<Backlog>,
+    pub(super) supply: Supply,
+}
+
+/// What the last take has shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Supply {
+    /// The next take may get messages.
+    Likely,
+    /// There are none for now.
+    Drained,
+    /// The next ones are on their way from the archive.
+    Coming,
+    /// The leader has not answered.
+    Unavailable,
+}
+
+/// Messages that no other client gets until [`Feed::finish`].
+#[derive(Default)]
+pub(super) struct Taken {
+    pub(super) messages: Vec<Outgoing>,
+    /// How many of them have reached a client.
+    pub(super) sent_count: usize,
+    /// For a consumer in memory: its turn, and the offset behind all that was read.
+    read: Option<Read>,
+}
+
+struct Read {
+    next: Offset,
+    _turn: OwnedMutexGuard<()>,
+}
+
+pub(super) struct Outgoing {
+    pub(super) record: Record,
+    pub(super) deliveries: u16,
+    pub(super) consumer_seq: u64,
+    /// How many messages are not delivered after this one.
+    pub(super) pending: u64,
+}
+
+enum TakeError {
+    Refused(Refusal),
+    Unavailable(String),
+}
+
+impl From<Refusal> for TakeError {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+fn unavailable(reason: impl ToString) -> TakeError {
+    TakeError::Unavailable(reason.to_string())
+}
+
+impl Feed {
+    pub(super) fn new(service: Arc<JetStream>, consumer: Arc<Consumer>) -> Self {
+        Self { service, consumer, backlog: None, supply: Supply::Likely }
+    }
+
+    /// Goes on with the newest version of the consumer. Returns whether that still exists.
+    pub(super) fn follow(&mut self) -> bool {
+        let newest = self.service.consumers.get(&self.consumer.queue_name);
+        let Some(newest) = newest.filter(|newest| newest.id() == self.consumer.id()) else { return false };
+        if !newest.is(&self.consumer) {
+            self.consumer = newest;
+            self.backlog = None;
+            self.supply = Supply::Likely;
+        }
+        true
+    }
+
+    /// How long one wait lasts at most. The leader counts a wait as activity, so it is a small part of the time after
+    /// which an inactive consumer is deleted.
+    pub(super) fn round(&self) -> Duration {
+        self.consumer.config.inactive_threshold().map_or(ROUND_MAX, |time| (time / 8).clamp(ROUND_MIN, ROUND_MAX))
+    }
+
+    /// Returns when the client's quota allows a take, and that may get something. Cancel safe.
+    pub(super) async fn until_ready(&self, caller: &Caller) {
+        let _ = caller.wait_for_turn(Limit::Fetch, 0, None).await;
+        match self.supply {
+            Supply::Likely => {}
+            Supply::Unavailable => sleep(FAILURE_PAUSE).await,
+            Supply::Drained | Supply::Coming => tokio::select! {
+                waited = self.until_messages(caller) => if waited.is_err() {
+                    sleep(FAILURE_PAUSE).await;
+                },
+                () = self.until_changed() => {}
+            },
+        }
+    }
+
+    #[boxed]
+    async fn until_messages(&self, caller: &Caller) -> Result<(), TakeError> {
+        let broker = &self.service.broker;
+        match &self.consumer.storage {
+            Storage::Queue(queue) => {
+                let request = caller.admit(UseQueue(Arc::clone(queue)))?;
+                broker.queues().take_for_consumer(&request, limits(0), self.round()).await.map_err(unavailable)?;
+            }
+            Storage::Memory(memory) => {
+                let next = Offset::new(memory.position.lock().delivered.stream_seq);
+                let wait =
+                    fetch_of(&self.consumer.stream, self.consumer.stream_id, next, FetchGoal::Wait(self.round()));
+                let request = caller.admit(wait)?;
+                let pause = self.consumer.config.pause_remaining(broker.jetstream().now());
+                // A consumer that begins beyond the end of the log would be woken by what is before its start.
+                let is_ahead = self.backlog.as_ref().is_some_and(|backlog| backlog.offsets.end < next.get());
+                let pause = pause.or(is_ahead.then_some(FAILURE_PAUSE));
+                tokio::select! {
+                    () = memory.changed.notified() => {}
+                    () = sleep(pause.unwrap_or_default().min(self.round())), if pause.is_some() => {}
+                    waited = broker.reading().fetch(request), if pause.is_none() => drop(waited.map_err(unavailable)?),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns when the consumer is changed or deleted, or its stream has another leader.
+    async fn until_changed(&self) {
+        let streams = self.service.broker.jetstream();
+        let mut index = streams.metadata_index();
+        let leader = streams.leader_of(self.consumer.stream_id);
+        let is_current =
+            || self.service.consumers.get(&self.consumer.queue_name).is_some_and(|it| it.is(&self.consumer));
+        while streams.leader_of(self.consumer.stream_id) == leader && is_current() {
+            streams.until_metadata_beyond(index).await;
+            index = streams.metadata_index();
+        }
+    }
+
+    /// Takes up to `count` messages without waiting for new ones. The caller must await this, and then
+    /// [finish](Self::finish) what it has got.
+    #[boxed]
+    pub(super) async fn take(&mut self, caller: &Caller, count: u64) -> Result<Taken, Refusal> {
+        let count = count.clamp(1, TAKE_COUNT_MAX);
+        let mut taken = Taken::default();
+        let result = match self.consumer.storage.clone() {
+            Storage::Queue(queue) => self.take_from_queue(caller, queue, count, &mut taken).await,
+            Storage::Memory(memory) => self.read(caller, &memory, count, &mut taken).await,
+        };
+        match result {
+            Ok(supply) => {
+                self.supply = supply;
+                Ok(taken)
+            }
+            Err(error) => {
+                self.supply = Supply::Unavailable;
+                taken.read = None;
+                self.finish(caller, taken);
+                match error {
+                    TakeError::Refused(refusal) => return Err(refusal),
+                    TakeError::Unavailable(reason) => {
+                        tracing::debug!(consumer = %self.consumer.queue_name, reason, "a consumer waits for its leader");
+                    }
+                }
+                Ok(Taken::default())
+            }
+        }
+    }
+
+    async fn take_from_queue(
+        &mut self,
+        caller: &Caller,
+        queue: Arc<Queue>,
+        count: u64,
+        taken: &mut Taken,
+    ) -> Result<Supply, TakeError> {
+        let request = caller.admit(UseQueue(Arc::clone(&queue)))?;
+        let queues = self.service.broker.queues();
+        for delivery in queues.take_for_consumer(&request, limits(count), Duration::ZERO).await.map_err(unavailable)? {
+            for (record, consumer_seq) in delivery.batch.records().zip(delivery.serial..) {
+                let record = record.map_err(unavailable)?;
+                taken.messages.push(Outgoing { record, deliveries: delivery.tries, consumer_seq, pending: 0 });
+            }
+        }
+        if taken.messages.is_empty() {
+            return Ok(Supply::Drained);
+        }
+        let first_deliveries = taken.messages.iter().filter(|message| message.deliveries == 1);
+        let from = match first_deliveries.map(|message| message.record.offset).max() {
+            Some(last) => last.next(),
+            None => {
+                let progress = queues.consumer_progress(&Authorized::internal(()), &queue).await;
+                progress.map_err(unavailable)?.head.next_offset
+            }
+        };
+        let backlog = self.count_pending(caller, from, taken).await?;
+        let has_repetitions = taken.messages.iter().any(|message| message.deliveries > 1);
+        let is_short = (taken.messages.len() as u64) < count;
+        Ok(if is_short && backlog == 0 && !has_repetitions { Supply::Drained } else { Supply::Likely })
+    }
+
+    async fn read(
+        &mut self,
+        caller: &Caller,
+        memory: &InMemory,
+        count: u64,
+        taken: &mut Taken,
+    ) -> Result<Supply, TakeError> {
+        let consumer = Arc::clone(&self.consumer);
+        if consumer.config.pause_remaining(self.service.broker.jetstream().now()).is_some() {
+            return Ok(Supply::Drained);
+        }
+        let turn = Arc::clone(&memory.turn).lock_owned().await;
+        let delivered = memory.position.lock().delivered;
+        let search = Search::FirstFrom(delivered.stream_seq);
+        let find = Find { stream: consumer.stream_id.get(), filter: consumer.filter.clone(), search };
+        let found = self.service.ask_present_leader(consumer.stream_id, Some(caller.owner()), &find).await;
+        let found = found.map_err(unavailable)?;
+        let Some(first) = found.offset.map(Offset::new) else {
+            self.backlog = Some(Backlog { offsets: found.end..found.end, count: 0 });
+            taken.read = Some(Read { next: Offset::new(found.end.max(delivered.stream_seq)), _turn: turn });
+            return Ok(Supply::Drained);
+        };
+        let goal = FetchGoal::Few(u32::try_from(count).unwrap_or(u32::MAX));
+        let request = caller.admit(fetch_of(&consumer.stream, consumer.stream_id, first, goal))?;
+        let fetched = self.service.broker.reading().fetch(request).await.map_err(unavailable)?;
+        if fetched.is_damaged {
+            // Going on would hide a gap from the client. A repair brings the messages back, and a purge skips them.
+            return Err(unavailable(format!("the offsets {} to {} are damaged", fetched.start, fetched.next)));
+        }
+        let is_wanted = |record: &Record| consumer.filter.matches(subject_of(record, &consumer.stream));
+        for (record, consumer_seq) in fetched.records.into_iter().filter(is_wanted).zip(delivered.consumer_seq + 1..) {
+            taken.messages.push(Outgoing { record, deliveries: 1, consumer_seq, pending: 0 });
+        }
+        let next = fetched.next.max(first);
+        taken.read = Some(Read { next, _turn: turn });
+        let backlog = self.count_pending(caller, next, taken).await?;
+        Ok(match backlog {
+            0 => Supply::Drained,
+            _ if next == first => Supply::Coming,
+            _ => Supply::Likely,
+        })
+    }
+
+    /// Tells each message how many remain after it. Returns how many there are from this offset on.
+    async fn count_pending(&mut self, caller: &Caller, from: Offset, taken: &mut Taken) -> Result<u64, TakeError> {
+        let stream = self.consumer.stream_id;
+        let filter = self.consumer.filter.clone();
+        let question = CountBacklog { stream: stream.get(), filter, from: from.get(), earlier: self.backlog.take() };
+        let backlog = self.service.ask_present_leader(stream, Some(caller.owner()), &question).await;
+        let backlog = self.backlog.insert(backlog.map_err(unavailable)?).count;
+        let mut pending = backlog;
+        for message in taken.messages.iter_mut().rev() {
+            message.pending = pending;
+            pending += u64::from(message.deliveries == 1);
+        }
+        Ok(backlog)
+    }
+
+    /// Counts the messages that were sent as delivered, and gives the others back.
+    pub(super) fn finish(&mut self, caller: &Caller, taken: Taken) {
+        let (sent, unsent) = taken.messages.split_at(taken.sent_count);
+        caller.meter(Limit::Fetch).owe(sent.iter().map(|message| record_bytes(&message.record) as u64).sum());
+        if !unsent.is_empty() && self.supply == Supply::Drained {
+            self.supply = Supply::Likely;
+        }
+        match &self.consumer.storage {
+            Storage::Queue(queue) => self.settle_taken(queue, sent, unsent),
+            Storage::Memory(memory) => {
+                let Some(read) = &taken.read else { return };
+                let delivered = &mut memory.position.lock().delivered;
+                delivered.consumer_seq += sent.len() as u64;
+                delivered.stream_seq = unsent.first().map_or(read.next, |message| message.record.offset).get();
+            }
+        }
+    }
+
+    fn settle_taken(&self, queue: &Arc<Queue>, sent: &[Outgoing], unsent: &[Outgoing]) {
+        let acked = if self.consumer.config.ack_policy == AckPolicy::None { sent } else { &[] };
+        let mut verdicts = Vec::new();
+        for offset in acked.iter().map(|message| message.record.offset) {
+            add_verdict(&mut verdicts, &self.consumer, offset..offset.next(), Verdict::Ack);
+        }
+        // In this order, the queue takes back each of their consumer sequences.
+        verdicts.extend(unsent.iter().rev().map(|message| Settlement {
+            stream_partition: self.consumer.partition(),
+            offsets: message.record.offset..message.record.offset.next(),
+            serial: message.consumer_seq,
+            verdict: Verdict::Release,
+        }));
+        if !verdicts.is_empty() {
+            let service = Arc::clone(&self.service);
+            let request = Authorized::internal(UseQueue(Arc::clone(queue)));
+            self.service.begin(async move { drop(settle(&service, &request, &verdicts).await) });
+        }
+    }
+
+    /// What the consumer has delivered last, to any client.
+    #[boxed]
+    pub(super) async fn delivered(&self) -> Option<Sequences> {
+        match &self.consumer.storage {
+            Storage::Queue(queue) => {
+                let request = Authorized::internal(());
+                let head = self.service.broker.queues().consumer_progress(&request, queue).await.ok()?.head;
+                Some(Sequences { consumer_seq: head.totals.delivered, stream_seq: head.next_offset.get() })
+            }
+            Storage::Memory(memory) => Some(memory.position.lock().delivered),
+        }
+    }
+}
+
+fn limits(count: u64) -> TakeLimits {
+    TakeLimits { count, bytes: TAKE_BYTES, takes_whole_batches: false }
+}

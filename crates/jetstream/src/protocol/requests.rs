@@ -1,0 +1,136 @@
+//! The requests that have no configuration.
+
+use liftbridge_nats::ApiError;
+use liftbridge_types::{Offset, Subject};
+use serde::Deserialize;
+
+use super::json::{self, Time, Unsupported};
+use super::stream_config::reachable_subject;
+
+const ONE_AT_A_TIME: &str = "get one message at a time, or use an ordered consumer";
+const UNSUPPORTED_IN_GET: &[Unsupported] = &[
+    Unsupported { field: "batch", alternative: ONE_AT_A_TIME },
+    Unsupported { field: "max_bytes", alternative: ONE_AT_A_TIME },
+    Unsupported { field: "multi_last", alternative: ONE_AT_A_TIME },
+    Unsupported { field: "up_to_seq", alternative: ONE_AT_A_TIME },
+    Unsupported { field: "up_to_time", alternative: ONE_AT_A_TIME },
+];
+
+/// Asks for a page of streams or consumers.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct ListRequest {
+    pub(crate) offset: usize,
+    /// Only streams that can have messages on this subject are wanted.
+    pub(crate) subject: String,
+}
+
+/// Asks for the state of a stream.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct InfoRequest {
+    pub(crate) offset: usize,
+    pub(crate) subjects_filter: String,
+    /// Asks for the gaps between the first and the last message. A stream has none.
+    #[serde(rename = "deleted_details")]
+    _deleted_details: bool,
+}
+
+/// Pauses a consumer until this time, or resumes it.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct PauseRequest {
+    pub(crate) pause_until: Option<Time>,
+}
+
+/// Removes the oldest messages of a stream.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct PurgeRequest {
+    seq: u64,
+    keep: u64,
+    filter: String,
+}
+
+impl PurgeRequest {
+    pub(crate) fn parse(request: &[u8]) -> Result<Self, ApiError> {
+        let request: Self = json::parse(request)?;
+        if request.seq > 0 && request.keep > 0 {
+            return Err(ApiError::bad_request("a purge has either `seq` or `keep`"));
+        }
+        if !["", ">"].contains(&request.filter.as_str()) {
+            return Err(ApiError::bad_request(
+                "`filter` is not supported: purge all subjects up to a sequence instead",
+            ));
+        }
+        Ok(request)
+    }
+
+    /// The first offset that stays in a stream with this end.
+    pub(crate) fn new_start(&self, end: Offset) -> Offset {
+        match self.seq.checked_sub(1) {
+            Some(offset) => Offset::new(offset).min(end),
+            None => Offset::new(end.get().saturating_sub(self.keep)),
+        }
+    }
+}
+
+/// Asks for one message.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct GetRequest {
+    pub(crate) wanted: Wanted,
+    /// If set, only a message on this subject is wanted.
+    pub(crate) subject: Option<Subject>,
+    pub(crate) wants_headers: bool,
+}
+
+/// Which message a [`GetRequest`] asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Wanted {
+    At(Offset),
+    FirstFrom(Offset),
+    FirstSince(Time),
+    Last,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct WrittenGet {
+    seq: u64,
+    last_by_subj: String,
+    next_by_subj: String,
+    start_time: Option<Time>,
+    no_hdr: bool,
+}
+
+impl GetRequest {
+    pub(crate) fn parse(request: &[u8]) -> Result<Self, ApiError> {
+        let mut fields = json::fields_of(request)?;
+        json::remove_unsupported(&mut fields, UNSUPPORTED_IN_GET).map_err(ApiError::bad_request)?;
+        let written: WrittenGet = json::read(fields)?;
+        let offset = written.seq.checked_sub(1).map(Offset::new);
+        let last = optional_subject(&written.last_by_subj)?;
+        let next = optional_subject(&written.next_by_subj)?;
+        let wanted = match (offset, written.start_time, &last, &next) {
+            (None, None, Some(_), None) => Wanted::Last,
+            (Some(offset), None, None, None) => Wanted::At(offset),
+            (offset, None, None, Some(_)) => Wanted::FirstFrom(offset.unwrap_or_default()),
+            (None, Some(time), None, _) => Wanted::FirstSince(time),
+            _ => return Err(ApiError::bad_request("Bad Request")),
+        };
+        Ok(Self { wanted, subject: last.or(next), wants_headers: !written.no_hdr })
+    }
+
+    /// The request for the last message of a subject.
+    pub(crate) fn last_of(subject: &str) -> Result<Self, ApiError> {
+        Ok(Self { wanted: Wanted::Last, subject: optional_subject(subject)?, wants_headers: true })
+    }
+}
+
+/// `None` for an empty text.
+pub(crate) fn optional_subject(text: &str) -> Result<Option<Subject>, ApiError> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    reachable_subject(text).map(Some).ok_or_else(|| ApiError::bad_request("invalid subject"))
+}

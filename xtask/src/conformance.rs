@@ -2,6 +2,7 @@
 //! clients of Liftbridge and NATS. The other suites use pytest.
 
 pub(crate) mod http;
+pub(crate) mod jetstream;
 pub(crate) mod kafka;
 pub(crate) mod libraries;
 pub(crate) mod manual;
@@ -20,6 +21,8 @@ use crate::workspace::{Failure, build_programs, run_to_end, shown};
 /// The clients that `cargo xtask conformance` runs in place of the Go client.
 #[derive(Subcommand)]
 pub(crate) enum Suite {
+    /// Runs the clients of JetStream. Needs Python, Node.js, Go, nats-server and kcat.
+    Jetstream(jetstream::JetStreamArguments),
     /// Runs Kafka's clients and tools, and the bridge. Needs Python, Java, Maven, Go, Node.js and kcat.
     Kafka(kafka::KafkaArguments),
     /// Runs the examples, and the commands of the manual. Needs Python, Node.js, Go, Java, Maven, curl and kcat.

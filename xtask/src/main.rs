@@ -119,6 +119,9 @@ fn main() -> ExitCode {
             conformance::manual::run(&arguments)
         }
         Command::Conformance { suite: Some(conformance::Suite::Mqtt(arguments)) } => conformance::mqtt::run(&arguments),
+        Command::Conformance { suite: Some(conformance::Suite::Jetstream(arguments)) } => {
+            conformance::jetstream::run(&arguments)
+        }
         Command::Console(arguments) => conformance::operations::console(&arguments),
         Command::UpgradeTest(arguments) => conformance::operations::upgrade(&arguments),
         Command::ConformanceHttp(arguments) => conformance::http::run(&arguments),

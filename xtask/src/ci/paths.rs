@@ -41,6 +41,16 @@ pub(super) const KAFKA: Paths = &[
 ];
 pub(super) const HTTP: Paths = &["crates/http/", "crates/ingest-formats/", "crates/listener/", "conformance/http/"];
 pub(super) const MQTT: Paths = &["crates/mqtt", "crates/subject-tree/", "crates/broker/src/mqtt", "conformance/mqtt/"];
+pub(super) const JETSTREAM: Paths = &[
+    "crates/jetstream/",
+    "crates/subject-index/",
+    "crates/nats/",
+    "crates/partition/",
+    "crates/queues/",
+    "crates/broker/src/jetstream",
+    "crates/broker/src/queue",
+    "conformance/jetstream/",
+];
 pub(super) const SECURITY: Paths = &[
     "crates/auth/",
     "crates/access-wire/",
@@ -146,6 +156,7 @@ pub(super) const OPERATIONS_SUITE: Paths = &["conformance/operations/"];
 pub(super) const PYTHON_SUITES: Paths = &[
     "conformance/common/",
     "conformance/http/",
+    "conformance/jetstream/",
     "conformance/kafka/",
     "conformance/manual/",
     "conformance/mqtt/",

@@ -8,12 +8,12 @@ use std::process::Command;
 
 use super::paths::{
     ALL_LISTENERS, ARCHIVE, CLUSTER_TEST, DOCS, FOR_CONTRIBUTORS, FUZZ_AND_BENCHES, GO_CLIENTS, HTTP, HTTP_SUITE,
-    KAFKA, KAFKA_SUITE, LIBRARIES, MANUAL, MANUAL_SUITES, MQTT, MQTT_SUITE, NETWORK, OPERATIONS, OPERATIONS_SUITE,
-    PACKAGING, PLATFORMS, POWERCUT, PYTEST, PYTHON_SUITES, Paths, README_COMMANDS, RUST_TESTS, SECURITY, SIMULATOR,
-    SLOW_TESTS, STATE_MACHINES, STORAGE,
+    JETSTREAM, KAFKA, KAFKA_SUITE, LIBRARIES, MANUAL, MANUAL_SUITES, MQTT, MQTT_SUITE, NETWORK, OPERATIONS,
+    OPERATIONS_SUITE, PACKAGING, PLATFORMS, POWERCUT, PYTEST, PYTHON_SUITES, Paths, README_COMMANDS, RUST_TESTS,
+    SECURITY, SIMULATOR, SLOW_TESTS, STATE_MACHINES, STORAGE,
 };
 use super::step::{Lane, Step};
-use crate::conformance::{http, kafka, manual, mqtt, operations, pytest, readme, security};
+use crate::conformance::{http, jetstream, kafka, manual, mqtt, operations, pytest, readme, security};
 use crate::workspace::{
     Failure, build_programs, build_release, cargo, output_of, root, run as run_command, shown, target_directory,
 };
@@ -157,6 +157,11 @@ pub(super) const STAGES: &[&[Lane]] = &[
                     MANUAL_SUITES,
                     OPERATIONS_SUITE,
                 ]),
+            Step::full("conformance-jetstream", &[ALL_LISTENERS, JETSTREAM, PYTEST], || {
+                done(jetstream::run(&Default::default()))
+            })
+            .needing(&["kcat", "nats-server"])
+            .never_reading(UNREAD_BY_POWERCUT),
         ],
     ],
     &[&[

@@ -27,6 +27,7 @@ pub(super) const LAYERS: &[Layer] = &[
     Layer { name: "liftbridge-directories", may_use: MayUse::Only(&[]), never: &["tokio"] },
     Layer { name: "liftbridge-errors", may_use: MayUse::Only(&["liftbridge-types"]), never: &["tokio", "tonic"] },
     Layer { name: "liftbridge-subject-tree", may_use: MayUse::Only(&[]), never: &["tokio"] },
+    Layer { name: "liftbridge-subject-index", may_use: MayUse::Only(&["liftbridge-types"]), never: &["tokio", "rand"] },
     Layer { name: "liftbridge-proto", may_use: MayUse::Only(&[]), never: &["axum"] },
     Layer { name: "liftbridge-tls", may_use: MayUse::Only(&[]), never: &["tokio", "tonic", "axum", "hyper"] },
     Layer {
@@ -145,6 +146,7 @@ pub(super) const LAYERS: &[Layer] = &[
             "liftbridge-trace",
             "liftbridge-commitlog",
             "liftbridge-replication",
+            "liftbridge-subject-index",
         ]),
         never: &["tonic", "prost", "axum", "hyper", "raft", "rand"],
     },
@@ -211,6 +213,7 @@ pub(super) const LAYERS: &[Layer] = &[
         may_use: MayUse::Only(&[
             "liftbridge-boxed",
             "liftbridge-mqtt-state",
+            "liftbridge-subject-index",
             "liftbridge-queues",
             "liftbridge-transactions",
             "liftbridge-coordinator",
@@ -263,6 +266,21 @@ pub(super) const LAYERS: &[Layer] = &[
             "liftbridge-broker",
         ]),
         never: &["tonic", "axum", "hyper", "raft"],
+    },
+    Layer {
+        name: "liftbridge-jetstream",
+        may_use: MayUse::Only(&[
+            "liftbridge-boxed",
+            "liftbridge-types",
+            "liftbridge-auth",
+            "liftbridge-pool",
+            "liftbridge-subject-index",
+            "liftbridge-queues",
+            "liftbridge-broker",
+            "liftbridge-gate",
+            "liftbridge-nats",
+        ]),
+        never: &["tonic", "prost", "axum", "hyper", "raft"],
     },
     Layer {
         name: "liftbridge-kafka",
@@ -422,6 +440,7 @@ pub(super) const LAYERS: &[Layer] = &[
         name: "liftbridge-server",
         may_use: MayUse::Only(&[
             "liftbridge-directories",
+            "liftbridge-jetstream",
             "liftbridge-mqtt",
             "liftbridge-transactions",
             "liftbridge-audit",

@@ -16,6 +16,8 @@ const PURE: &[&str] = &[
     "crates/metadata-raft/src/planner/",
     "crates/broker/src/rules/",
     "crates/queues/src/",
+    "crates/subject-index/src/",
+    "crates/jetstream/src/protocol/",
     "crates/mqtt-state/src/",
     "crates/mqtt/src/machine",
     "crates/links/src/rules/",

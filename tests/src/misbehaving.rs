@@ -7,11 +7,12 @@
 //! | `script`, `requests` | what the clients of one row send at one listener |
 //! | `crowd`, `http2` | sends that on raw sockets |
 //! | `user` | publishes and reads at every listener |
-//! | `site`, `schemas` | the streams, users, rules and schemas of the servers |
+//! | `site`, `schemas`, `jetstream` | the streams, users, rules and schemas of the servers |
 //! | `listeners`, `kafka`, `mqtt` | connections and logins |
 
 mod crowd;
 mod http2;
+mod jetstream;
 mod kafka;
 mod listeners;
 mod mqtt;

@@ -21,7 +21,7 @@ use crate::workspace::{Failure, build_programs, run_to_end, shown};
 /// The clients that `cargo xtask conformance` runs in place of the Go client.
 #[derive(Subcommand)]
 pub(crate) enum Suite {
-    /// Runs the clients of JetStream. Needs Python, Node.js, Go, nats-server and kcat.
+    /// Runs the clients of JetStream. Needs Python, Node.js, Go and kcat.
     Jetstream(jetstream::JetStreamArguments),
     /// Runs Kafka's clients and tools, and the bridge. Needs Python, Java, Maven, Go, Node.js and kcat.
     Kafka(kafka::KafkaArguments),

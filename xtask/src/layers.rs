@@ -1,17 +1,21 @@
 //! Checks which of our crates depend on which others.
 
+mod layer;
 mod table;
+mod tools;
 
 use std::collections::BTreeMap;
 
-use self::table::{LAYERS, Layer, MayUse};
+use self::layer::{Layer, MayUse};
+use self::table::LAYERS;
+use self::tools::TOOLS;
 use crate::circles;
 use crate::members::{Dependency, Package, Workspace};
 use crate::workspace::Failure;
 
 /// Compares the table with the dependencies that cargo reports.
 pub(crate) fn run() -> Result<(), Failure> {
-    let mut wrong = wrong_arrows(LAYERS, &Workspace::read()?.packages);
+    let mut wrong = wrong_arrows(&[LAYERS, TOOLS].concat(), &Workspace::read()?.packages);
     wrong.extend(circles::findings()?);
     if wrong.is_empty() { Ok(()) } else { Err(Failure(format!("layers\n  {}", wrong.join("\n  ")))) }
 }

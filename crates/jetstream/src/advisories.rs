@@ -9,10 +9,10 @@ use liftbridge_queues::Exhausted;
 use liftbridge_types::{AckPolicy, Message};
 use serde_json::{Value, json};
 
-use crate::JetStream;
 use crate::protocol::acks::AckSubject;
 use crate::protocol::calls::ConsumerName;
 use crate::protocol::json::Time;
+use crate::service::Service;
 use crate::service::random_token;
 
 const ID_LENGTH: usize = 22;
@@ -23,7 +23,7 @@ pub(crate) struct Advisory {
 }
 
 impl Advisory {
-    fn new(service: &JetStream, event: &str, consumer: ConsumerName<'_>, mut fields: Value) -> Self {
+    fn new(service: &Service, event: &str, consumer: ConsumerName<'_>, mut fields: Value) -> Self {
         fields["id"] = random_token(ID_LENGTH).into();
         fields["timestamp"] = Time(service.broker.jetstream().now()).text().into();
         fields["stream"] = consumer.stream.into();
@@ -34,7 +34,7 @@ impl Advisory {
 }
 
 /// The advisory for a message that a client has terminated.
-pub(crate) fn of_terminated(service: &JetStream, message: &AckSubject<'_>, reason: &str) -> Advisory {
+pub(crate) fn of_terminated(service: &Service, message: &AckSubject<'_>, reason: &str) -> Advisory {
     let mut fields = json!({
         "type": "io.nats.jetstream.advisory.v1.terminated",
         "consumer_seq": message.consumer_seq,
@@ -48,7 +48,7 @@ pub(crate) fn of_terminated(service: &JetStream, message: &AckSubject<'_>, reaso
 }
 
 /// Publishes the advisories for messages that have run out of attempts.
-pub(crate) async fn of_exhausted(service: &JetStream, queue: &Queue, exhausted: Vec<Exhausted>) {
+pub(crate) async fn of_exhausted(service: &Service, queue: &Queue, exhausted: Vec<Exhausted>) {
     let Some(consumer) = service.consumers.get(queue.name.as_str()) else { return };
     for Exhausted { offsets, tries } in exhausted {
         let advisory = |offset: u64| {
@@ -61,7 +61,7 @@ pub(crate) async fn of_exhausted(service: &JetStream, queue: &Queue, exhausted: 
 }
 
 /// Sends advisories to their subscribers, and stores them in the streams on their subjects.
-pub(crate) async fn publish(service: &JetStream, advisories: impl IntoIterator<Item = Advisory, IntoIter: Send>) {
+pub(crate) async fn publish(service: &Service, advisories: impl IntoIterator<Item = Advisory, IntoIter: Send>) {
     let mut advisories = advisories.into_iter().peekable();
     if advisories.peek().is_none() {
         return;

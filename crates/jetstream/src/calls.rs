@@ -17,20 +17,20 @@ use liftbridge_nats::{ApiError, NatsMessage, Permissions};
 use liftbridge_types::{StreamId, Timestamp};
 use serde_json::Value;
 
-use crate::JetStream;
 use crate::protocol::answers::answer_to;
 use crate::protocol::calls::Call;
 use crate::protocol::errors::stream_not_found;
 use crate::protocol::stream_config::StreamConfig;
 use crate::questions::Question;
-use crate::service::refused;
+use crate::refusals::refused;
+use crate::service::Service;
 
 /// For how long a quota may delay a call. Beyond that, the call is refused.
 const QUOTA_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// The client that has made a call.
 pub(crate) struct Calling {
-    pub(crate) service: Arc<JetStream>,
+    pub(crate) service: Arc<Service>,
     pub(crate) caller: Caller,
     pub(crate) permissions: Arc<Permissions>,
 }

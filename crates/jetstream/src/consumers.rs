@@ -17,10 +17,13 @@ use tokio::time::Instant;
 
 use crate::protocol::calls::ConsumerName;
 use crate::protocol::consumer_config::ConsumerConfig;
+use crate::protocol::filter::Filter;
+use crate::protocol::json;
 use crate::protocol::status::Sequences;
-use crate::questions::Filter;
 
 const IN_MEMORY_MAX: usize = 16_384;
+/// A consumer with a large configuration counts as several.
+const BYTES_PER_PERMIT: usize = 1024;
 const IN_MEMORY: Purpose = Purpose {
     label: "jetstream_consumers",
     refusal: "this server has too many consumers without acks: delete some, or shorten their `inactive_threshold`",
@@ -36,6 +39,8 @@ pub(crate) struct Consumer {
     pub(crate) filter: Filter,
     pub(crate) created: Timestamp,
     pub(crate) storage: Storage,
+    /// Only for a consumer in memory. The metadata limits the queues.
+    _permits: Option<Claim>,
 }
 
 /// Where a consumer keeps its progress.
@@ -61,7 +66,6 @@ pub(crate) struct InMemory {
     pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
     /// Notified when the consumer is updated or deleted.
     pub(crate) changed: Notify,
-    _permit: Claim,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -170,6 +174,7 @@ impl Consumers {
             config,
             created: queue.created_at().unwrap_or(Timestamp::EPOCH),
             storage: Storage::Queue(Arc::clone(queue)),
+            _permits: None,
         });
         self.parsed.lock().insert(queue.id, Arc::clone(&consumer));
         Some(consumer)
@@ -201,30 +206,31 @@ impl Consumers {
     }
 
     /// The progress of a new consumer in memory.
-    pub(crate) fn begin_in_memory(&self, owner: &Owner, start: Offset) -> Result<Arc<InMemory>, ApiError> {
-        let permit = self.in_memory_permits.try_take(Some(owner), 1);
+    pub(crate) fn begin_in_memory(&self, start: Offset) -> Arc<InMemory> {
         let delivered = Sequences { consumer_seq: 0, stream_seq: start.get() };
-        Ok(Arc::new(InMemory {
-            _permit: permit.ok_or_else(|| ApiError::full(self.in_memory_permits.refuse(Some(owner))))?,
+        Arc::new(InMemory {
             number: self.in_memory_count.fetch_add(1, Ordering::Relaxed),
             position: Mutex::new(Position { delivered, used_at: Instant::now() }),
             turn: Arc::default(),
             changed: Notify::new(),
-        }))
+        })
     }
 
     /// Creates or updates a consumer in memory. `None` if another one has got its name meanwhile.
     pub(crate) fn put_in_memory(
         &self,
+        owner: &Owner,
         stream: &AgreedStream,
         config: ConsumerConfig,
         memory: &Arc<InMemory>,
-    ) -> Option<Arc<Consumer>> {
+    ) -> Result<Option<Arc<Consumer>>, ApiError> {
+        let permits = self.in_memory_permits.try_take(Some(owner), 1 + json::write(&config).len() / BYTES_PER_PERMIT);
+        let permits = permits.ok_or_else(|| ApiError::full(self.in_memory_permits.refuse(Some(owner))))?;
         let queue_name = Arc::from(ConsumerName { stream: stream.name.as_str(), name: &config.name }.queue_name());
         let mut all = self.in_memory.lock();
         let before = all.get(&queue_name).filter(|before| before.stream_id == stream.id);
         if before.is_some_and(|before| before.id() != ConsumerId::Memory(memory.number)) {
-            return None;
+            return Ok(None);
         }
         let consumer = Arc::new(Consumer {
             stream: stream.name.clone(),
@@ -234,11 +240,12 @@ impl Consumers {
             config,
             created: before.map_or_else(|| self.broker.jetstream().now(), |before| before.created),
             storage: Storage::Memory(Arc::clone(memory)),
+            _permits: Some(permits),
         });
         all.insert(queue_name, Arc::clone(&consumer));
         memory.changed.notify_waiters();
         self.added.send_replace(());
-        Some(consumer)
+        Ok(Some(consumer))
     }
 
     pub(crate) fn remove_from_memory(&self, consumer: &Consumer) {

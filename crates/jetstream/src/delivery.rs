@@ -15,7 +15,7 @@ use liftbridge_types::{Offset, PartitionId, StreamId, StreamName, Subject};
 
 pub(crate) use acking::Acks;
 pub(crate) use pulling::Pulls;
-pub(crate) use pushing::{FlowQuestions, push};
+pub(crate) use pushing::push;
 
 /// A read of a stream from an offset on.
 pub(crate) fn fetch_of(stream: &StreamName, stream_id: StreamId, offset: Offset, goal: FetchGoal) -> Fetch {

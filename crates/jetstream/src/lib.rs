@@ -16,13 +16,16 @@
 //! | `supervisor` | starts push consumers, and deletes inactive consumers |
 
 mod advisories;
+mod api;
 mod calls;
 mod consumers;
 mod delivery;
+mod flow_questions;
 mod protocol;
 mod questions;
+mod refusals;
 mod service;
 mod session;
 mod supervisor;
 
-pub use service::JetStream;
+pub use api::JetStream;

@@ -5,6 +5,7 @@ pub(crate) mod answers;
 pub(crate) mod calls;
 pub(crate) mod consumer_config;
 pub(crate) mod errors;
+pub(crate) mod filter;
 pub(crate) mod flow_control;
 pub(crate) mod json;
 pub(crate) mod pulls;

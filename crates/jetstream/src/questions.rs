@@ -17,10 +17,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::JetStream;
 use crate::protocol::json;
+use crate::service::Service;
 pub(crate) use of_consumers::{AskClients, CountInMemory, DeleteFromMemory, DescribeInMemory, ListInMemory};
-pub(crate) use of_index::{AskState, Backlog, CountBacklog, Filter, Find, Search, StoreStart, SubjectsPage};
+pub(crate) use of_index::{AskState, Backlog, CountBacklog, Find, Search, StoreStart, SubjectsPage};
 
 /// For how long a call waits for a leader. Clients wait five seconds for their answer.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(4);
@@ -37,7 +37,7 @@ pub(crate) trait Question: Serialize + DeserializeOwned + Send + Sync {
     type Answer: Serialize + DeserializeOwned + Send;
 
     /// Answers it on this server. Long work counts for the `owner`.
-    fn answer<'a>(&'a self, service: &'a JetStream, owner: Option<&'a Owner>) -> BoxFuture<'a, Answered<Self::Answer>>;
+    fn answer<'a>(&'a self, service: &'a Service, owner: Option<&'a Owner>) -> BoxFuture<'a, Answered<Self::Answer>>;
 }
 
 #[derive(Serialize, Deserialize)]
@@ -49,7 +49,7 @@ struct Envelope {
     question: Value,
 }
 
-impl JetStream {
+impl Service {
     /// Asks the leader of a stream. It waits for a change of the leader.
     pub(crate) async fn ask_leader<Q: Question>(
         &self,
@@ -118,11 +118,11 @@ pub(crate) async fn retry<'a, T, E: ToString>(
 }
 
 /// Answers another server.
-pub(crate) async fn answer(service: &JetStream, question: Bytes) -> Bytes {
+pub(crate) async fn answer(service: &Service, question: Bytes) -> Bytes {
     json::write(&read_and_answer(service, &question).await.map_err(|JetStreamUnavailable(reason)| reason)).into()
 }
 
-async fn read_and_answer(service: &JetStream, question: &[u8]) -> Answered<Value> {
+async fn read_and_answer(service: &Service, question: &[u8]) -> Answered<Value> {
     let envelope: Envelope = serde_json::from_slice(question).map_err(unreadable)?;
     let streams = service.broker.jetstream();
     let following = async {
@@ -146,7 +146,7 @@ async fn read_and_answer(service: &JetStream, question: &[u8]) -> Answered<Value
     }
 }
 
-async fn answer_as<Q: Question>(service: &JetStream, envelope: Envelope) -> Answered<Value> {
+async fn answer_as<Q: Question>(service: &Service, envelope: Envelope) -> Answered<Value> {
     let question: Q = serde_json::from_value(envelope.question).map_err(unreadable)?;
     let owner = envelope.owner.as_deref().and_then(Owner::parse);
     Ok(serde_json::json!(question.answer(service, owner.as_ref()).await?))

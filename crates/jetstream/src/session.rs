@@ -5,22 +5,25 @@ use std::sync::Arc;
 use bytes::Bytes;
 use liftbridge_nats::{ApiClient, ApiError, ApiSession, Published, Waiting};
 
-use crate::JetStream;
 use crate::calls::Calling;
 use crate::delivery::{Acks, Pulls};
 use crate::protocol::acks::{Ack, AckSubject};
-use crate::protocol::calls::ApiSubject;
+use crate::protocol::calls::{ApiSubject, Call};
 use crate::protocol::json::REQUEST_BYTES_MAX;
 use crate::protocol::status::Status;
+use crate::service::Service;
+
+const BYTES_PER_PERMIT: usize = 2048;
+const PERMITS_PER_PAGE: usize = 16;
 
 pub(crate) struct Session {
-    service: Arc<JetStream>,
+    service: Arc<Service>,
     acks: Acks,
     pulls: Pulls,
 }
 
 impl Session {
-    pub(crate) fn new(service: Arc<JetStream>) -> Self {
+    pub(crate) fn new(service: Arc<Service>) -> Self {
         Self { acks: Acks::new(Arc::clone(&service)), pulls: Pulls::default(), service }
     }
 
@@ -57,7 +60,8 @@ impl Session {
         };
         let pool = &self.service.running_calls;
         let owner = Some(client.caller.owner());
-        let Some(permit) = pool.try_take(owner, 1) else {
+        let request_bytes = message.payload.len().min(REQUEST_BYTES_MAX + 1);
+        let Some(permit) = pool.try_take(owner, permits_for(ApiSubject::parse(message.subject), request_bytes)) else {
             let refusal = ApiError::full(pool.refuse(owner));
             let ApiSubject::Call(call) = ApiSubject::parse(message.subject) else { return Err(Status::of(&refusal)) };
             calling.send_answer(call, Err(refusal), message.reply);
@@ -66,7 +70,7 @@ impl Session {
         let subject = message.subject.to_owned();
         let inbox = message.reply.map(str::to_owned);
         // A copy does not keep the connection's buffer in memory. One byte too many is enough for the refusal.
-        let request = Bytes::copy_from_slice(&message.payload[..message.payload.len().min(REQUEST_BYTES_MAX + 1)]);
+        let request = Bytes::copy_from_slice(&message.payload[..request_bytes]);
         self.service.spawn(async move {
             match (ApiSubject::parse(&subject), inbox.as_deref()) {
                 (ApiSubject::Call(call), inbox) => calling.answer(call, &request, inbox).await,
@@ -79,6 +83,16 @@ impl Session {
         });
         Ok(())
     }
+}
+
+/// A call with a large request, or whose answer can be large, counts as several.
+fn permits_for(subject: ApiSubject<'_>, request_bytes: usize) -> usize {
+    let has_page = match subject {
+        ApiSubject::Call(Call::StreamList | Call::ConsumerList(_)) => true,
+        ApiSubject::Call(Call::StreamInfo(_)) => request_bytes > 0,
+        _ => false,
+    };
+    request_bytes / BYTES_PER_PERMIT + if has_page { PERMITS_PER_PAGE } else { 1 }
 }
 
 impl ApiSession for Session {

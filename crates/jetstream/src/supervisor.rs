@@ -12,10 +12,10 @@ use liftbridge_nats::Subscribers;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::JetStream;
 use crate::consumers::{Consumer, ConsumerId, Storage};
 use crate::delivery::push;
 use crate::protocol::answers::Clients;
+use crate::service::Service;
 
 /// An inactive consumer is deleted at most this much too late.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(200);
@@ -24,7 +24,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_millis(200);
 const PAUSE_FACTOR: u32 = 9;
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
-pub(crate) async fn run(service: Arc<JetStream>) {
+pub(crate) async fn run(service: Arc<Service>) {
     let pushing = async {
         if let Some(subscribers) = &service.subscribers {
             start_push_consumers(&service, subscribers).await;
@@ -38,7 +38,7 @@ async fn pause_after(work_began: Instant) {
     if pause >= PAUSE_MIN { sleep(pause).await } else { tokio::task::consume_budget().await }
 }
 
-async fn start_push_consumers(service: &Arc<JetStream>, subscribers: &Subscribers) {
+async fn start_push_consumers(service: &Arc<Service>, subscribers: &Subscribers) {
     let streams = service.broker.jetstream();
     let mut outlet = subscribers.outlet(0);
     let mut tasks = JoinSet::new();
@@ -85,7 +85,7 @@ async fn start_push_consumers(service: &Arc<JetStream>, subscribers: &Subscriber
     }
 }
 
-async fn delete_inactive(service: &Arc<JetStream>) {
+async fn delete_inactive(service: &Arc<Service>) {
     let streams = service.broker.jetstream();
     let mut led = HashMap::<ConsumerId, LedQueue>::new();
     let mut seen_index = None;
@@ -112,7 +112,7 @@ async fn delete_inactive(service: &Arc<JetStream>) {
     }
 }
 
-fn delete_from_memory_if_inactive(service: &JetStream, consumer: &Consumer) {
+fn delete_from_memory_if_inactive(service: &Service, consumer: &Consumer) {
     let Storage::Memory(memory) = &consumer.storage else { return };
     let idle_time = memory.position.lock().used_at.elapsed();
     if is_paused(service, consumer) {
@@ -126,7 +126,7 @@ fn delete_from_memory_if_inactive(service: &JetStream, consumer: &Consumer) {
     }
 }
 
-fn is_paused(service: &JetStream, consumer: &Consumer) -> bool {
+fn is_paused(service: &Service, consumer: &Consumer) -> bool {
     let by_operator = matches!(&consumer.storage, Storage::Queue(queue) if queue.settings().is_paused);
     by_operator || consumer.config.pause_remaining(service.broker.jetstream().now()).is_some()
 }
@@ -138,7 +138,7 @@ struct LedQueue {
     watched_since: Instant,
 }
 
-fn led_queues(service: &JetStream, before: &HashMap<ConsumerId, LedQueue>) -> HashMap<ConsumerId, LedQueue> {
+fn led_queues(service: &Service, before: &HashMap<ConsumerId, LedQueue>) -> HashMap<ConsumerId, LedQueue> {
     let mut consumers = service.consumers.refresh();
     consumers.retain(|consumer| consumer.config.inactive_threshold().is_some() && is_led_here(service, consumer));
     let watch = |consumer: Arc<Consumer>| {
@@ -148,13 +148,13 @@ fn led_queues(service: &JetStream, before: &HashMap<ConsumerId, LedQueue>) -> Ha
     consumers.into_iter().map(watch).collect()
 }
 
-fn is_led_here(service: &JetStream, consumer: &Consumer) -> bool {
+fn is_led_here(service: &Service, consumer: &Consumer) -> bool {
     service.broker.jetstream().leader_of(consumer.stream_id).as_ref() == Some(service.broker.id())
 }
 
 impl LedQueue {
     /// The consumer, if nothing has used its queue for long enough. Then that time begins anew.
-    fn take_if_idle(&mut self, service: &JetStream) -> Option<Arc<Consumer>> {
+    fn take_if_idle(&mut self, service: &Service) -> Option<Arc<Consumer>> {
         let ConsumerId::Queue(id) = self.consumer.id() else { return None };
         let now = Instant::now();
         // The queue forgets its last use when it is unloaded, so that time is kept here.
@@ -170,7 +170,7 @@ impl LedQueue {
 }
 
 /// A slow client makes no call to the leader, and neither does one that works on a message. Both keep their consumer.
-async fn delete_queues_without_clients(service: &JetStream, idle: Vec<Arc<Consumer>>) {
+async fn delete_queues_without_clients(service: &Service, idle: Vec<Arc<Consumer>>) {
     let queues = service.broker.queues();
     for (consumer, clients) in idle.iter().zip(service.clients_of(&idle).await) {
         let Storage::Queue(queue) = &consumer.storage else { continue };

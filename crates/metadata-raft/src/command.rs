@@ -70,6 +70,9 @@ pub const SUBJECT_SETTINGS_LEVEL: u32 = 19;
 /// The feature level from which a cluster may have a registry of schemas, and streams that are checked.
 pub const SCHEMAS_LEVEL: u32 = 14;
 
+/// The feature level from which JetStream's API creates streams and consumers.
+pub const JETSTREAM_LEVEL: u32 = 27;
+
 /// The most queues of a cluster.
 pub const QUEUES_MAX: u32 = 10_000;
 
@@ -195,7 +198,7 @@ impl Command {
             | Self::DeleteStream(DeleteStream { id: Some(_), .. }) => HOUSEKEEPING_LEVEL,
             Self::ReportUnreachable(_) => NETWORK_LEVEL,
             Self::ReportLoss(_) | Self::MarkInternal(_) => REPAIRS_LEVEL,
-            Self::PutQueue(queue) if queue.is_jetstream_consumer() => crate::JETSTREAM_LEVEL,
+            Self::PutQueue(queue) if queue.is_jetstream_consumer() => JETSTREAM_LEVEL,
             Self::PutQueue(queue) if queue.assigned_owner.is_some() => QUEUE_OWNERS_LEVEL,
             Self::Link(command) => command.feature_level(),
             Self::PutQueue(queue) if queue.texts().contains_key("origin") => LINKS_LEVEL,
@@ -248,7 +251,7 @@ fn settings_level(set: &SettingOverrides, unset: &[StreamSetting]) -> u32 {
     let of_configs = set.topic_configs.iter().map(|(name, _)| match name {
         TopicConfigs::INFLOW => ARCHIVE_LEVEL,
         SchemaSettings::OTHER_REGISTRIES => LINK_VERSIONS_LEVEL,
-        _ if name.starts_with(liftbridge_types::JetStreamSettings::CONFIG) => crate::JETSTREAM_LEVEL,
+        _ if name.starts_with(liftbridge_types::JetStreamSettings::CONFIG) => JETSTREAM_LEVEL,
         _ if SchemaSettings::has_config(name) => SCHEMAS_LEVEL,
         _ => KAFKA_LEVEL,
     });

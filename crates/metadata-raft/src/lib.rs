@@ -83,8 +83,7 @@ pub use call_reply::{CallReply, JoinAnswer, Unanswered};
 pub use catalogue::{Catalogue, CataloguedCursor, CataloguedStream, CataloguedWriter};
 pub use cluster_event::{AlteredStream, Applied, ChangedPartitions, ClusterEvent, DeletedStream, ReassignedPartitions};
 pub use cluster_state::{
-    CLUSTER_LEVEL, ClusterState, FEATURE_LEVEL, JETSTREAM_LEVEL, JOURNAL_LEVEL, JOURNAL_RING_LEVEL, MQTT_LEVEL,
-    MQTT_PARTS_LEVEL,
+    CLUSTER_LEVEL, ClusterState, FEATURE_LEVEL, JOURNAL_LEVEL, JOURNAL_RING_LEVEL, MQTT_LEVEL, MQTT_PARTS_LEVEL,
 };
 pub use codec::DecodeError;
 pub use codec::links::{decode_settings, encode_settings};
@@ -93,13 +92,13 @@ pub use command::{
     ArchiveCommand, ArchivedPartition, AssignReplicas, AttachArchive, BALANCING_LEVEL, BrokerLife,
     CONSUMER_GROUPS_LEVEL, ChangeInSync, ChangeLinked, ChosenNames, Command, CommitArchive, CreateStream, DELAYS_LEVEL,
     DeclareSettings, DeleteStream, DrainBroker, ElectUnclean, FAILOVER_LEVEL, FinalizeUpgrade, GROUP_SIZE_MAX, GiveWay,
-    HOUSEKEEPING_LEVEL, JoinGroup, KAFKA_LEVEL, LINK_VERSIONS_LEVEL, LINKS_LEVEL, LOST_PARTITIONS_MAX, LeaveGroup,
-    LinkCommand, LinkVersion, MarkInternal, Member, MoveLeader, MoveSelection, NETWORK_LEVEL, OPERATIONS_LEVEL,
-    OWNERS_LEVEL, OpenProducer, PARTITIONS_PER_STREAM_MAX, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL, PartitionChange,
-    PartitionName, PauseStream, PreferLeader, QUEUE_OWNERS_LEVEL, QUEUES_LEVEL, QUEUES_MAX, REPAIRS_LEVEL,
-    RegisterBroker, ReleaseProducerNames, RemoveBroker, ReplicaCount, ReportCoordinator, ReportLoss, ReportUnreachable,
-    ResumeStream, SCHEMAS_LEVEL, SUBJECT_SETTINGS_LEVEL, SetBalancing, SetDisk, SetMaintenance, SetReadonly,
-    SetReplicaCount, TRANSACTIONS_LEVEL, TombstonesUpdate, TrimPartition,
+    HOUSEKEEPING_LEVEL, JETSTREAM_LEVEL, JoinGroup, KAFKA_LEVEL, LINK_VERSIONS_LEVEL, LINKS_LEVEL, LOST_PARTITIONS_MAX,
+    LeaveGroup, LinkCommand, LinkVersion, MarkInternal, Member, MoveLeader, MoveSelection, NETWORK_LEVEL,
+    OPERATIONS_LEVEL, OWNERS_LEVEL, OpenProducer, PARTITIONS_PER_STREAM_MAX, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL,
+    PartitionChange, PartitionName, PauseStream, PreferLeader, QUEUE_OWNERS_LEVEL, QUEUES_LEVEL, QUEUES_MAX,
+    REPAIRS_LEVEL, RegisterBroker, ReleaseProducerNames, RemoveBroker, ReplicaCount, ReportCoordinator, ReportLoss,
+    ReportUnreachable, ResumeStream, SCHEMAS_LEVEL, SUBJECT_SETTINGS_LEVEL, SetBalancing, SetDisk, SetMaintenance,
+    SetReadonly, SetReplicaCount, TRANSACTIONS_LEVEL, TombstonesUpdate, TrimPartition,
 };
 pub use encryption_at_rest::{EncryptionAtRest, RewrapMetadataError, metadata_keys_in_use};
 pub use framed_file::FramedReadError;

@@ -19,7 +19,7 @@ pub trait Network: fmt::Debug + Send + Sync + 'static {
     /// Nothing is published if `subject` is not a legal subject: it may come from any client.
     fn publish(&self, subject: &str, payload: Bytes);
 
-    /// Tells a requester that nobody has taken its request. Only the built-in endpoint can do that.
+    /// Tells a requester that its request has no responder. Only the built-in endpoint can do that.
     fn tell_no_responders(&self, _inbox: &str) {}
 
     /// Why no subscriber can be reached; `None` = subscribers can be reached.

@@ -11,12 +11,12 @@ use metrics::Histogram;
 use parking_lot::Mutex;
 
 use crate::files::{KeptCopy, LogKey, place_of};
-use crate::indexing::{IndexedLog, Indexing};
 use crate::links::PartitionMessage;
 use crate::replica::{MetadataChange, MetadataRequest};
 use crate::requests::PartitionRoute;
 use crate::server_resources::ServerResources;
 use crate::state::PublishedState;
+use crate::state::indexing::{IndexedLog, Indexing};
 use crate::traffic::PartitionTraffic;
 use crate::transactions::Joins;
 

@@ -65,7 +65,6 @@ mod handle;
 mod host;
 mod host_config;
 mod housekeeping;
-mod indexing;
 mod links;
 mod metrics;
 mod move_throttle;

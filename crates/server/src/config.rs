@@ -231,7 +231,6 @@ impl Config {
         let (addresses, unnamed_host) = addresses(&settings, clustering.peers.as_ref())?;
         let mut warnings = Vec::from_iter(settings.warnings.iter().cloned().chain(unnamed_host));
         warnings.extend(QUORUM_KEYS.into_iter().filter_map(|key| even_quorum(key, settings.number(key))));
-        let master_keys = master_keys(&settings, variable(KEY_VARIABLE))?;
         let tls = tls(&settings)?;
         let data_directory =
             settings.path("data.dir").unwrap_or_else(|| data_directory::default(&namespace, &variable));
@@ -274,7 +273,7 @@ impl Config {
             stream_defaults: stream_defaults(&settings),
             tiered: tiered::Tiered::new(&settings, &mut warnings)?,
             stream_metrics: stream_metrics(&settings),
-            master_keys,
+            master_keys: master_keys(&settings, variable(KEY_VARIABLE))?,
             nats: nats::attachment(&settings, &namespace)?,
             compactors: size(&settings, "streams.compact.max.goroutines").clamp(1, COMPACTORS_MAX),
             cursors: cursors(&settings),

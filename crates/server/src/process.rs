@@ -218,7 +218,6 @@ async fn start_and_serve(prepared: Prepared, mut supervisor: Supervisor) -> Resu
         reason = broker.expelled() => Some(reason),
     };
     let stopped = stop(&edges, nats_servers, &broker, &mut supervisor, live.stopping).await;
-    jetstream.stop();
     tokio::join!(edges.guard.stop(), live.stop(stopped.deadline));
     match expelled {
         Some(reason) => Err(StartError::Expelled { reason }),

@@ -53,6 +53,8 @@ const RULES: &[&str] = &[
     "allow ada read subject:_INBOX.>",
     "allow eve read,write stream:wide",
     "allow eve read stream:nulls",
+    "allow eve read stream:events",
+    "allow eve JoinConsumerGroup group:$JS/events/workers",
     "allow eve write stream:choices",
     "allow eve write subject:choices",
     "allow eve JoinConsumerGroup,DescribeConsumerGroups group:jobs",
@@ -162,6 +164,7 @@ impl Site {
             within("an ack", client.publish(message.clone())).await?;
         }
         schemas::prepare(listeners.channel().await?, scale).await?;
+        super::jetstream::prepare(&listeners, scale).await?;
         create_queue(server, QUEUE, WIDE).await?;
         create_queue(server, NULLS_QUEUE, NULLS).await?;
         let all_streams = v1::DescribeSourceRequest { patterns: vec!["*".to_owned()], ..Default::default() };

@@ -1,6 +1,7 @@
 //! The ways to misbehave. A new way is one row and its script.
 
 mod administration;
+mod jetstream;
 mod links;
 mod mqtt;
 mod schemas;
@@ -105,6 +106,9 @@ pub const ROWS: &[Row] = &[
     Row::new("many shared subscriptions", &[Mqtt], mqtt::many_shared_filters).subscribing().slow(),
     Row::new("overlapping filters", &[Mqtt], mqtt::overlapping_filters).subscribing().slow(),
     Row::new("unread shared subscriptions", &[Mqtt], mqtt::unread_shared_messages).subscribing().slow(),
+    Row::new("unread deliveries of JetStream", &[Nats], jetstream::unread_deliveries).subscribing().slow(),
+    Row::new("unread pulls of JetStream", &[Nats], jetstream::unread_pulls).subscribing().slow(),
+    Row::new("many consumers of JetStream", &[Nats], jetstream::many_consumers).subscribing().slow(),
     Row::new("many transactional names", &[Grpc, Kafka], transactions::many_names).slow(),
     Row::new("costly patterns of transactions", &[Kafka], transactions::costly_patterns).causing(Work::Costly),
     Row::new("unread lists", &[Grpc, Http1, Http2, Kafka], administration::lists),

@@ -50,6 +50,8 @@ pub(super) const JETSTREAM: Paths = &[
     "crates/broker/src/jetstream",
     "crates/broker/src/queue",
     "conformance/jetstream/",
+    "docs/coming-from-jetstream.md",
+    "examples/python/copy_jetstream.py",
 ];
 pub(super) const SECURITY: Paths = &[
     "crates/auth/",

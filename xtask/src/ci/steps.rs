@@ -30,6 +30,8 @@ const UNREAD_BY_RUST_PROGRAMS: &[Paths] = &[DOCS, FOR_CONTRIBUTORS, PYTHON_SUITE
 const UNREAD_BY_MANUAL_SUITES: &[Paths] = &[FOR_CONTRIBUTORS, RUST_TESTS, HTTP_SUITE, MQTT_SUITE, OPERATIONS_SUITE];
 const UNREAD_BY_POWERCUT: &[Paths] =
     &[DOCS, FOR_CONTRIBUTORS, RUST_TESTS, HTTP_SUITE, KAFKA_SUITE, MANUAL_SUITES, MQTT_SUITE, OPERATIONS_SUITE];
+const UNREAD_BY_JETSTREAM: &[Paths] =
+    &[FOR_CONTRIBUTORS, RUST_TESTS, HTTP_SUITE, KAFKA_SUITE, MANUAL_SUITES, MQTT_SUITE, OPERATIONS_SUITE];
 const UNREAD_BY_NETWORK: &[Paths] =
     &[FOR_CONTRIBUTORS, RUST_TESTS, HTTP_SUITE, KAFKA_SUITE, MANUAL_SUITES, MQTT_SUITE, OPERATIONS_SUITE];
 
@@ -160,8 +162,8 @@ pub(super) const STAGES: &[&[Lane]] = &[
             Step::full("conformance-jetstream", &[ALL_LISTENERS, JETSTREAM, PYTEST], || {
                 done(jetstream::run(&Default::default()))
             })
-            .needing(&["kcat", "nats-server"])
-            .never_reading(UNREAD_BY_POWERCUT),
+            .needing(&["kcat"])
+            .never_reading(UNREAD_BY_JETSTREAM),
         ],
     ],
     &[&[

@@ -16,7 +16,7 @@ pub(crate) struct JetStreamArguments {
     pytest: Vec<String>,
 }
 
-/// Runs the tests. Fails if Python, Node.js, Go, nats-server or kcat is not installed.
+/// Runs the tests. Fails if Python, Node.js, Go or kcat is not installed.
 pub(crate) fn run(arguments: &JetStreamArguments) -> Result<(), Failure> {
     let mut pytest = pytest::command("jetstream", arguments.full)?;
     run_command(pytest.args(arguments.full.then_some("--full")).args(&arguments.pytest))

@@ -1,18 +1,6 @@
 //! The allowed dependencies between our crates. Adding one is a design change and needs a reason.
 
-/// The rules for one crate.
-pub(super) struct Layer {
-    pub(super) name: &'static str,
-    /// The crates of this workspace that the crate may depend on, except for its own tests.
-    pub(super) may_use: MayUse,
-    /// External crates that the crate must not depend on, because they would mix in the job of another layer.
-    pub(super) never: &'static [&'static str],
-}
-
-pub(super) enum MayUse {
-    Only(&'static [&'static str]),
-    Everything,
-}
+use super::layer::{Layer, MayUse};
 
 /// The crates from bottom to top. No crate may depend on one that comes later in this list.
 pub(super) const LAYERS: &[Layer] = &[
@@ -502,15 +490,4 @@ pub(super) const LAYERS: &[Layer] = &[
         may_use: MayUse::Only(&["liftbridge-cli", "liftbridge-version"]),
         never: &["tokio", "prost", "axum", "raft"],
     },
-    Layer { name: "liftbridge-dice", may_use: MayUse::Only(&[]), never: &[] },
-    Layer { name: "liftbridge-test-mqtt-client", may_use: MayUse::Only(&[]), never: &[] },
-    Layer { name: "liftbridge-simulation", may_use: MayUse::Everything, never: &[] },
-    Layer { name: "liftbridge-tests", may_use: MayUse::Everything, never: &[] },
-    Layer { name: "liftbridge-released", may_use: MayUse::Only(&["liftbridge-cli"]), never: &[] },
-    Layer { name: "liftbridge-benches", may_use: MayUse::Everything, never: &[] },
-    Layer { name: "liftbridge-shop", may_use: MayUse::Only(&["liftbridge-client"]), never: &[] },
-    Layer { name: "liftbridge-fuzz", may_use: MayUse::Everything, never: &[] },
-    Layer { name: "xtask", may_use: MayUse::Only(&[]), never: &["tokio"] },
-    // Built before the programs, so it depends on nothing.
-    Layer { name: "liftbridge-install", may_use: MayUse::Only(&[]), never: &["clap", "serde"] },
 ];

@@ -17,7 +17,7 @@ pub fn is_shared_subscription(queue: &Queue) -> bool {
     queue.texts().contains_key(MQTT_STREAM)
 }
 
-/// Whether the clients of a queue belong to this cluster. Then a link does not copy it, and a failover does not stop it.
+/// Whether the clients of a queue belong to this cluster. Then no link copies it, and no failover stops it.
 pub fn stays_in_its_cluster(queue: &Queue) -> bool {
     is_shared_subscription(queue) || queue.is_jetstream_consumer()
 }

@@ -15,11 +15,13 @@ use crate::protocol::answers::{Clients, ConsumerState, add_pause};
 use crate::protocol::calls::{ConsumerName, CreateSubject};
 use crate::protocol::consumer_config::{ConsumerConfig, CreateAction, CreateRequest, DeliverPolicy};
 use crate::protocol::errors::{consumer_not_found, invalid_consumer};
+use crate::protocol::filter::Filter;
 use crate::protocol::json::{self, Time};
 use crate::protocol::requests::PauseRequest;
 use crate::protocol::status::Sequences;
-use crate::questions::{DeleteFromMemory, Filter, Find, Search};
-use crate::service::{queue_refused, random_token, refused};
+use crate::questions::{DeleteFromMemory, Find, Search};
+use crate::refusals::{queue_refused, refused};
+use crate::service::random_token;
 
 /// How often a change begins anew because another one has come first.
 const ATTEMPTS_MAX: usize = 16;
@@ -84,8 +86,8 @@ impl Calling {
             queue.streams.insert(stream.agreed.name.clone(), queued);
             self.put_queue(None, queue, config).await?
         } else {
-            let memory = self.service.consumers.begin_in_memory(self.caller.owner(), start)?;
-            self.service.consumers.put_in_memory(&stream.agreed, config.clone(), &memory)
+            let memory = self.service.consumers.begin_in_memory(start);
+            self.service.consumers.put_in_memory(self.caller.owner(), &stream.agreed, config.clone(), &memory)?
         };
         let Some(consumer) = created else { return Ok(None) };
         // Its deliveries may have begun. But clients take the answer for what they will get, so it describes the start.
@@ -154,7 +156,9 @@ impl Calling {
     ) -> Result<Option<Arc<Consumer>>, ApiError> {
         match &before.storage {
             Storage::Queue(queue) => self.put_queue(Some(Arc::clone(queue)), Queue::clone(queue), config).await,
-            Storage::Memory(memory) => Ok(self.service.consumers.put_in_memory(&stream.agreed, config.clone(), memory)),
+            Storage::Memory(memory) => {
+                self.service.consumers.put_in_memory(self.caller.owner(), &stream.agreed, config.clone(), memory)
+            }
         }
     }
 

@@ -34,6 +34,12 @@ impl Calling {
         let found = self.stream_with_consumers(stream).await?;
         let mut names = self.visible_consumers(&found).await;
         let page = Page::cut(&mut names, json::parse::<ListRequest>(request)?.offset, Page::DETAILS);
+        // The size of a consumer in the memory of another server is not known here.
+        let bytes_of = |name: &String| match self.service.consumers.get(&ConsumerName { stream, name }.queue_name()) {
+            Some(consumer) => json::write(&consumer.config).len(),
+            None => json::REQUEST_BYTES_MAX,
+        };
+        let page = page.fit(&mut names, bytes_of);
         let queue_names = Vec::from_iter(names.iter().map(|name| ConsumerName { stream, name }.queue_name()));
         let known = queue_names.iter().filter_map(|name| self.service.consumers.get(name));
         let queues = Vec::from_iter(known.filter(|consumer| consumer.config.has_queue()));

@@ -18,7 +18,7 @@ use crate::protocol::json::Time;
 use crate::protocol::requests::{GetRequest, Wanted};
 use crate::protocol::status::Status;
 use crate::questions::{Find, Search, retry};
-use crate::service::refused;
+use crate::refusals::refused;
 
 /// How long one attempt waits for a message from the archive.
 const ARCHIVE_WAIT: Duration = Duration::from_secs(1);

@@ -15,7 +15,7 @@ use crate::protocol::errors::{invalid_stream, stream_not_found};
 use crate::protocol::requests::PurgeRequest;
 use crate::protocol::stream_config::StreamConfig;
 use crate::questions::StoreStart;
-use crate::service::refused;
+use crate::refusals::refused;
 
 impl Calling {
     #[boxed]

@@ -17,7 +17,7 @@ use crate::protocol::json::{self, Time};
 use crate::protocol::requests::{InfoRequest, ListRequest, optional_subject};
 use crate::protocol::stream_config::UNLIMITED;
 use crate::questions::{AskState, CountInMemory, SubjectsPage};
-use crate::service::refused;
+use crate::refusals::refused;
 
 /// How many leaders one call asks at a time.
 pub(super) const QUESTIONS_AT_ONCE: usize = 256;
@@ -66,6 +66,7 @@ impl Calling {
         let request: ListRequest = json::parse(request)?;
         let mut streams = self.visible_streams(&request.subject)?;
         let page = Page::cut(&mut streams, request.offset, Page::DETAILS);
+        let page = page.fit(&mut streams, |stream| json::write(&stream.config).len());
         let in_memory = self.count_in_memory().await;
         let mut described = Vec::new();
         let mut missing = Vec::new();
@@ -88,15 +89,13 @@ impl Calling {
         let stream = self.stream_for(Action::FetchMetadata, name).await?;
         let request: InfoRequest = json::parse(request)?;
         let Some(subject) = optional_subject(&request.subjects_filter)? else {
-            return Ok(Page { offset: 0, limit: 0, total: 0 }.around(self.describe_stream(&stream).await?));
+            return Ok(Page::default().around(self.describe_stream(&stream).await?));
         };
         // Subjects are a part of the messages.
         self.require(Action::Subscribe, name)?;
         let subjects = Some(SubjectsPage { filter: Some(subject).into(), offset: request.offset });
         let answer = self.ask_leader(stream.id(), &AskState { stream: stream.id().get(), subjects }).await?;
-        let total = answer.matching_subjects;
-        let page = Page { offset: request.offset.min(total), limit: Page::SUBJECTS, total };
-        Ok(page.around(self.described(&stream, answer.state, &self.count_in_memory().await)))
+        Ok(answer.page.around(self.described(&stream, answer.state, &self.count_in_memory().await)))
     }
 
     #[boxed]

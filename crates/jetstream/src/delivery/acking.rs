@@ -13,12 +13,13 @@ use liftbridge_types::{Offset, QueueSettings};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
+use crate::advisories;
 use crate::consumers::{Consumer, Storage};
 use crate::protocol::acks::{Ack, AckSubject};
 use crate::protocol::consumer_config::AckPolicy;
 use crate::protocol::status::Status;
-use crate::service::refused;
-use crate::{JetStream, advisories};
+use crate::refusals::refused;
+use crate::service::Service;
 
 /// For how long an ack waits for a leader. After that its message comes again.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,7 +28,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const CALLS_MAX: usize = 1024;
 
 pub(crate) struct Acks {
-    service: Arc<JetStream>,
+    service: Arc<Service>,
     batches: Vec<Batch>,
     count: usize,
     calls: Arc<Semaphore>,
@@ -52,7 +53,7 @@ struct Sequel {
 }
 
 impl Acks {
-    pub(crate) fn new(service: Arc<JetStream>) -> Self {
+    pub(crate) fn new(service: Arc<Service>) -> Self {
         Self { service, batches: Vec::new(), count: 0, calls: Arc::new(Semaphore::new(CALLS_MAX)) }
     }
 
@@ -111,8 +112,8 @@ impl Acks {
         2 * self.count >= SETTLE_TICKETS_MAX
     }
 
-    /// Sends the acks to their leaders. A leader on this server has applied them when this returns, so the client's next
-    /// call sees them.
+    /// Sends the acks to their leaders. A leader on this server has applied them when this returns, so the
+    /// client's next call sees them.
     pub(crate) fn hand_over(&mut self) -> Option<Waiting> {
         self.count = 0;
         let mut batches = std::mem::take(&mut self.batches).into_iter();
@@ -137,7 +138,7 @@ impl Acks {
 }
 
 impl Batch {
-    async fn carry_out(self, service: Arc<JetStream>, _permit: tokio::sync::OwnedSemaphorePermit) {
+    async fn carry_out(self, service: Arc<Service>, _permit: tokio::sync::OwnedSemaphorePermit) {
         let results = settle(&service, &self.request, &self.verdicts).await;
         let mut announced = Vec::new();
         for Sequel { verdict, offset, inbox, advisory } in self.sequels {
@@ -170,7 +171,7 @@ pub(super) fn add_verdict(all: &mut Vec<Settlement>, consumer: &Consumer, offset
 
 /// Has verdicts stored, also across a change of the leader. Returns the result of each.
 pub(super) async fn settle(
-    service: &JetStream,
+    service: &Service,
     request: &Authorized<UseQueue>,
     verdicts: &[Settlement],
 ) -> Vec<RangeResult> {

@@ -14,11 +14,11 @@ use tokio::time::sleep;
 
 use super::acking::{add_verdict, settle};
 use super::{fetch_of, subject_of};
-use crate::JetStream;
 use crate::consumers::{Consumer, InMemory, Storage};
 use crate::protocol::consumer_config::AckPolicy;
 use crate::protocol::status::Sequences;
 use crate::questions::{Backlog, CountBacklog, Find, Search};
+use crate::service::Service;
 
 /// The most messages of one take, and about its most bytes.
 pub(super) const TAKE_COUNT_MAX: u64 = 4096;
@@ -31,7 +31,7 @@ const FAILURE_PAUSE: Duration = Duration::from_millis(100);
 
 /// The messages of one consumer, for one task.
 pub(super) struct Feed {
-    service: Arc<JetStream>,
+    service: Arc<Service>,
     pub(super) consumer: Arc<Consumer>,
     /// The last count of the messages that are not delivered.
     backlog: Option<Backlog>,
@@ -43,7 +43,7 @@ pub(super) struct Feed {
 pub(super) enum Supply {
     /// The next take may get messages.
     Likely,
-    /// There are none for now.
+    /// The consumer has no message to deliver.
     Drained,
     /// The next ones are on their way from the archive.
     Coming,
@@ -90,7 +90,7 @@ fn unavailable(reason: impl ToString) -> TakeError {
 }
 
 impl Feed {
-    pub(super) fn new(service: Arc<JetStream>, consumer: Arc<Consumer>) -> Self {
+    pub(super) fn new(service: Arc<Service>, consumer: Arc<Consumer>) -> Self {
         Self { service, consumer, backlog: None, supply: Supply::Likely }
     }
 

@@ -14,12 +14,12 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::courier::Courier;
 use super::feed::{Feed, Supply, TAKE_COUNT_MAX, Taken};
-use crate::JetStream;
 use crate::consumers::{Consumer, ConsumerId, PullPermit};
 use crate::protocol::calls::ConsumerName;
 use crate::protocol::pulls::{Pull, PullRequest, PullStep};
 use crate::protocol::status::Status;
-use crate::service::refused;
+use crate::refusals::refused;
+use crate::service::Service;
 
 /// A task without pulls ends after this long.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(2);
@@ -47,7 +47,7 @@ impl Pulls {
     /// Takes a pull, or returns the status that refuses it.
     pub(crate) fn take(
         &mut self,
-        service: &Arc<JetStream>,
+        service: &Arc<Service>,
         caller: &Caller,
         name: ConsumerName<'_>,
         request: &[u8],
@@ -75,7 +75,7 @@ impl Pulls {
 
     fn start_task(
         &mut self,
-        service: &Arc<JetStream>,
+        service: &Arc<Service>,
         caller: &Caller,
         consumer: Arc<Consumer>,
         first: Incoming,
@@ -109,7 +109,7 @@ fn exceeded(reason: &str) -> Status {
     Status::new(409, &format!("Exceeded MaxWaiting{reason}"))
 }
 
-fn claim(service: &JetStream, caller: &Caller) -> Result<Claim, Status> {
+fn claim(service: &Service, caller: &Caller) -> Result<Claim, Status> {
     let pool = &service.waiting_pulls;
     let owner = Some(caller.owner());
     pool.try_take(owner, 1).ok_or_else(|| exceeded(&format!(": {}", pool.refuse(owner))))

@@ -1,40 +1,26 @@
 //! Serves the subscribers that a push consumer has on this server.
 
-use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::Arc;
 
 use liftbridge_gate::Caller;
 use liftbridge_nats::{NatsMessage, Receivers};
-use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::courier::Courier;
 use super::feed::{Feed, TAKE_COUNT_MAX, Taken};
-use crate::JetStream;
 use crate::consumers::Consumer;
 use crate::protocol::flow_control::FlowControl;
 use crate::protocol::status::Status;
+use crate::service::Service;
 use crate::service::random_token;
 
 const TOKEN_LENGTH: usize = 16;
 
-/// The questions of flow control that wait for their replies, by their subjects. Only the client that has got a
-/// question knows its subject, so a reply needs no right.
-#[derive(Debug, Default)]
-pub(crate) struct FlowQuestions(Mutex<HashMap<String, oneshot::Sender<()>>>);
-
-impl FlowQuestions {
-    pub(crate) fn on_reply(&self, subject: &str) {
-        self.0.lock().remove(subject);
-    }
-}
-
 struct FlowQuestion {
-    service: Arc<JetStream>,
+    service: Arc<Service>,
     subject: String,
-    /// Its sender is dropped at the reply.
     reply: oneshot::Receiver<()>,
 }
 
@@ -45,7 +31,7 @@ impl Drop for FlowQuestion {
 }
 
 /// Delivers until the consumer is deleted, or has no subscriber here any more.
-pub(crate) async fn push(service: Arc<JetStream>, consumer: Arc<Consumer>) {
+pub(crate) async fn push(service: Arc<Service>, consumer: Arc<Consumer>) {
     let Some(subscribers) = &service.subscribers else { return };
     let mut clients = PushClients {
         courier: Courier::new(subscribers),
@@ -101,7 +87,7 @@ async fn serve(feed: &mut Feed, clients: &mut PushClients, caller: &Caller) {
 }
 
 struct PushClients {
-    service: Arc<JetStream>,
+    service: Arc<Service>,
     courier: Courier,
     flow: FlowControl,
     question: Option<FlowQuestion>,
@@ -134,8 +120,7 @@ impl PushClients {
             return;
         }
         let subject = format!("$JS.FC.{}.{}.{}", consumer.stream, consumer.config.name, random_token(TOKEN_LENGTH));
-        let (sender, reply) = oneshot::channel();
-        self.service.flow_questions.0.lock().insert(subject.clone(), sender);
+        let reply = self.service.flow_questions.add(subject.clone());
         let status = Status::new(100, "FlowControl Request");
         let message = NatsMessage { reply: Some(&subject), ..status.to(&consumer.config.deliver_subject) };
         self.courier.outlet.send(receivers, &message);

@@ -22,7 +22,7 @@ pub(crate) fn answer_to(call: Call<'_>, result: Result<Value, ApiError>) -> Stri
 }
 
 /// Where a page lies in its list.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Page {
     pub(crate) offset: usize,
     pub(crate) limit: usize,
@@ -36,6 +36,8 @@ impl Page {
     pub(crate) const DETAILS: usize = 256;
     /// How many subjects a page has.
     pub(crate) const SUBJECTS: usize = 100_000;
+    /// About how many bytes the texts of clients may have on one page.
+    const BYTES: usize = 512 * 1024;
 
     /// Leaves only the items of one page in a list.
     pub(crate) fn cut<T>(items: &mut Vec<T>, offset: usize, limit: usize) -> Self {
@@ -44,6 +46,19 @@ impl Page {
         items.drain(..offset);
         items.truncate(limit);
         Self { offset, limit, total }
+    }
+
+    /// Ends the page early if its items are large. Its `limit` then says so, because clients go on behind that.
+    #[must_use]
+    pub(crate) fn fit<T>(self, items: &mut Vec<T>, bytes_of: impl Fn(&T) -> usize) -> Self {
+        let mut bytes = 0;
+        let is_beyond = |item: &T| {
+            bytes += bytes_of(item);
+            bytes > Self::BYTES
+        };
+        let Some(count) = items.iter().position(is_beyond).map(|position| position.max(1)) else { return self };
+        items.truncate(count);
+        Self { limit: count, ..self }
     }
 
     /// Adds its fields to an answer.

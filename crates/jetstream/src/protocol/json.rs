@@ -109,7 +109,7 @@ pub(crate) fn parse<T: DeserializeOwned>(request: &[u8]) -> Result<T, ApiError> 
 
 fn invalid(error: serde_json::Error) -> ApiError {
     let text = error.to_string();
-    // The list of all known fields helps nobody.
+    // The list of all known fields would hide the reason.
     let reason = text.split_once(", expected one of").map_or(text.as_str(), |(reason, _)| reason);
     ApiError::new(400, 10025, format!("invalid JSON: {reason}"))
 }

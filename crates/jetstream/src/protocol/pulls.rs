@@ -132,7 +132,7 @@ impl Pull {
         }
     }
 
-    /// What to do when the consumer has no message for now.
+    /// What to do when the consumer has no message to deliver.
     pub(crate) fn on_drained(&self) -> PullStep {
         match (self.no_wait, self.expires_at) {
             (true, None) => PullStep::End(Some(Status::new(404, "No Messages"))),

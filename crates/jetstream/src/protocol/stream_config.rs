@@ -192,7 +192,7 @@ impl StreamConfig {
         if let Some([one, other]) = first_overlap(&subjects) {
             return Err(invalid_stream(format!("subject \"{one}\" overlaps with \"{other}\"")));
         }
-        // The stream would answer the requests that are meant for the API, or for anybody else.
+        // The stream would answer the requests that are meant for the API, or for other services.
         let api = Vec::from_iter(API_SUBJECTS.iter().filter_map(|text| Subject::new(text).ok()));
         let takes_all = self.subjects.iter().any(|subject| subject == ">");
         let takes_calls = subjects.iter().any(|subject| api.iter().any(|api| api.overlaps(subject)));

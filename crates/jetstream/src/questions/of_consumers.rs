@@ -8,10 +8,10 @@ use liftbridge_auth::Owner;
 use serde::{Deserialize, Serialize};
 
 use super::{Answered, Question};
-use crate::JetStream;
 use crate::consumers::{Consumer, Storage};
 use crate::protocol::answers::{Clients, ConsumerInfo, ConsumerState};
 use crate::protocol::json::Time;
+use crate::service::Service;
 
 /// Asks which clients each of these consumers has. They are named as queues.
 #[derive(Debug, Serialize, Deserialize)]
@@ -39,7 +39,7 @@ macro_rules! questions {
             const NAME: &str = $name;
             type Answer = $answer;
 
-            fn answer<'a>(&'a self, service: &'a JetStream, _: Option<&'a Owner>) -> BoxFuture<'a, Answered<$answer>> {
+            fn answer<'a>(&'a self, service: &'a Service, _: Option<&'a Owner>) -> BoxFuture<'a, Answered<$answer>> {
                 Box::pin(std::future::ready(Ok(self.answer_here(service))))
             }
         }
@@ -55,14 +55,14 @@ questions! {
 }
 
 impl AskClients {
-    fn answer_here(&self, service: &JetStream) -> Vec<Clients> {
+    fn answer_here(&self, service: &Service) -> Vec<Clients> {
         let clients_of = |name: &String| service.consumers.get(name).map(|consumer| service.clients_here(&consumer));
         self.0.iter().map(|name| clients_of(name).unwrap_or_default()).collect()
     }
 }
 
 impl CountInMemory {
-    fn answer_here(&self, service: &JetStream) -> BTreeMap<u64, usize> {
+    fn answer_here(&self, service: &Service) -> BTreeMap<u64, usize> {
         let mut counts = BTreeMap::new();
         for consumer in service.consumers.in_memory() {
             *counts.entry(consumer.stream_id.get()).or_default() += 1;
@@ -72,14 +72,14 @@ impl CountInMemory {
 }
 
 impl ListInMemory {
-    fn answer_here(&self, service: &JetStream) -> Vec<String> {
+    fn answer_here(&self, service: &Service) -> Vec<String> {
         let of_stream = service.consumers.in_memory().into_iter().filter(|it| it.stream_id.get() == self.0);
         of_stream.map(|consumer| consumer.config.name.clone()).collect()
     }
 }
 
 impl DescribeInMemory {
-    pub(crate) fn answer_here(&self, service: &JetStream) -> Vec<ConsumerInfo> {
+    pub(crate) fn answer_here(&self, service: &Service) -> Vec<ConsumerInfo> {
         let describe = |consumer: Arc<Consumer>| {
             let Storage::Memory(memory) = &consumer.storage else { return None };
             let state = ConsumerState::without_acks(memory.position.lock().delivered);
@@ -90,13 +90,13 @@ impl DescribeInMemory {
 }
 
 impl DeleteFromMemory {
-    pub(crate) fn answer_here(&self, service: &JetStream) -> bool {
+    pub(crate) fn answer_here(&self, service: &Service) -> bool {
         let found = service.consumers.get(&self.0).filter(|it| matches!(it.storage, Storage::Memory(_)));
         found.inspect(|consumer| service.consumers.remove_from_memory(consumer)).is_some()
     }
 }
 
-impl JetStream {
+impl Service {
     /// The clients of a consumer on this server.
     pub(crate) fn clients_here(&self, consumer: &Consumer) -> Clients {
         let receivers = self.subscribers.as_ref().map(|subscribers| consumer.subscribers(&mut subscribers.outlet(0)));

@@ -1,66 +1,25 @@
 //! The questions that the leader of a stream answers from its index of subjects.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use liftbridge_auth::Owner;
 use liftbridge_broker::IndexEffort;
-use liftbridge_subject_index::{NotLoaded, SubjectFilter, SubjectIndex};
-use liftbridge_types::{Offset, StreamId, Subject};
+use liftbridge_subject_index::{NotLoaded, SubjectIndex};
+use liftbridge_types::{Offset, StreamId};
 use serde::{Deserialize, Serialize};
 
 use super::{Answered, Question};
-use crate::JetStream;
 use crate::protocol::answers::{Page, StreamState};
+use crate::protocol::filter::Filter;
+use crate::service::Service;
 
 /// A search through at most this many messages or subjects needs no job of the compute pool.
 const SMALL_SEARCH_MAX: u64 = 8192;
-/// A page of subjects ends at about this size, even if it could have more of them.
-const SUBJECTS_BYTES_MAX: usize = 1024 * 1024;
-
-/// The subjects that a question is about. Cheap to clone.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "Vec<String>", into = "Vec<String>")]
-pub(crate) struct Filter(Arc<SubjectFilter>);
-
-impl std::ops::Deref for Filter {
-    type Target = SubjectFilter;
-
-    fn deref(&self) -> &SubjectFilter {
-        &self.0
-    }
-}
-
-impl From<SubjectFilter> for Filter {
-    fn from(filter: SubjectFilter) -> Self {
-        Self(Arc::new(filter))
-    }
-}
-
-impl From<Option<Subject>> for Filter {
-    fn from(subject: Option<Subject>) -> Self {
-        SubjectFilter(Vec::from_iter(subject)).into()
-    }
-}
-
-impl From<Filter> for Vec<String> {
-    fn from(Filter(filter): Filter) -> Self {
-        filter.0.iter().map(|subject| subject.as_str().to_owned()).collect()
-    }
-}
-
-impl TryFrom<Vec<String>> for Filter {
-    type Error = liftbridge_types::InvalidSubject;
-
-    fn try_from(texts: Vec<String>) -> Result<Self, Self::Error> {
-        Ok(SubjectFilter(texts.iter().map(|text| Subject::new(text)).collect::<Result<_, _>>()?).into())
-    }
-}
 
 /// Runs a search at once if the index shows it to be small, and otherwise as a job.
 async fn search<T: Send + 'static>(
-    service: &JetStream,
+    service: &Service,
     stream: u64,
     owner: Option<&Owner>,
     search: impl IndexSearch<Found = T>,
@@ -92,7 +51,7 @@ macro_rules! questions {
 
             fn answer<'a>(
                 &'a self,
-                service: &'a JetStream,
+                service: &'a Service,
                 owner: Option<&'a Owner>,
             ) -> BoxFuture<'a, Answered<Self::Answer>> {
                 Box::pin(search(service, self.stream, owner, self.clone()))
@@ -123,8 +82,8 @@ pub(crate) struct SubjectsPage {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct StateAnswer {
     pub(crate) state: StreamState,
-    /// How many subjects the filter matches, on all pages together.
-    pub(crate) matching_subjects: usize,
+    /// Where the state's subjects lie among all that the filter matches.
+    pub(crate) page: Page,
 }
 
 impl IndexSearch for AskState {
@@ -136,17 +95,12 @@ impl IndexSearch for AskState {
 
     fn run(&self, index: &SubjectIndex) -> Result<StateAnswer, NotLoaded> {
         let mut state = StreamState::of(index);
-        let Some(page) = &self.subjects else { return Ok(StateAnswer { state, matching_subjects: 0 }) };
+        let Some(page) = &self.subjects else { return Ok(StateAnswer { state, page: Page::default() }) };
         let mut subjects = Vec::from_iter(index.subjects(&page.filter));
         subjects.sort_unstable();
-        let matching_subjects = Page::cut(&mut subjects, page.offset, Page::SUBJECTS).total;
-        let mut bytes = 0;
-        let fitting = subjects.into_iter().take_while(|(subject, _)| {
-            bytes += subject.len();
-            bytes <= SUBJECTS_BYTES_MAX
-        });
-        state.subjects = fitting.map(|(subject, count)| (subject.to_owned(), count)).collect();
-        Ok(StateAnswer { state, matching_subjects })
+        let page = Page::cut(&mut subjects, page.offset, Page::SUBJECTS).fit(&mut subjects, |(name, _)| name.len());
+        state.subjects = subjects.into_iter().map(|(subject, count)| (subject.to_owned(), count)).collect();
+        Ok(StateAnswer { state, page })
     }
 }
 
@@ -256,7 +210,7 @@ impl Question for StoreStart {
     const NAME: &str = "store-start";
     type Answer = ();
 
-    fn answer<'a>(&'a self, service: &'a JetStream, _owner: Option<&'a Owner>) -> BoxFuture<'a, Answered<()>> {
+    fn answer<'a>(&'a self, service: &'a Service, _owner: Option<&'a Owner>) -> BoxFuture<'a, Answered<()>> {
         Box::pin(service.broker.jetstream().store_start(StreamId::new(self.stream)))
     }
 }

@@ -17,6 +17,9 @@ const STARTS_PER_PERMIT: usize = 1000;
 /// The same for the groups of its owner.
 const GROUPS_PER_PERMIT: usize = 32;
 
+/// The same for the configuration of a JetStream consumer.
+const BYTES_PER_PERMIT: usize = 2048;
+
 /// The text with [`Queue::created_at`]. Backups and links copy the texts, and earlier releases keep one with a dot.
 const CREATED_AT: &str = "liftbridge.created.at";
 
@@ -165,7 +168,8 @@ impl Queue {
         let start_count: usize = self.streams.values().map(|stream| stream.starts.len()).sum();
         let group_count =
             if let Some(QueueOwner::Client(client)) = &self.assigned_owner { client.groups.len() } else { 0 };
-        (1 + start_count / STARTS_PER_PERMIT + group_count / GROUPS_PER_PERMIT) as u64
+        let config_bytes = if self.is_jetstream_consumer() { self.texts.values().map(String::len).sum() } else { 0 };
+        (1 + start_count / STARTS_PER_PERMIT + group_count / GROUPS_PER_PERMIT + config_bytes / BYTES_PER_PERMIT) as u64
     }
 }
 

@@ -9,8 +9,8 @@ use liftbridge_types::Offset;
 use super::batch_reads::ReadContent;
 use super::reader::ReadFailure;
 use super::visibility::readable_end;
-use crate::indexing::{Indexing, Lack, READ_BYTES};
 use crate::partition::Partition;
+use crate::state::indexing::{Indexing, Lack, READ_BYTES};
 
 impl Partition {
     /// Returns when the index has all messages that were committed before the call, and hides those beyond the stream's

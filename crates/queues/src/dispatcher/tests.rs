@@ -4,6 +4,7 @@ mod bad_messages;
 mod deferring;
 mod handovers;
 mod histories;
+mod jetstream;
 
 use std::collections::BTreeSet;
 use std::ops::Range;

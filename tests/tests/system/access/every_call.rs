@@ -1,5 +1,5 @@
-//! No call goes around the guards. Each RPC, HTTP route and Kafka key needs a row in `every_call/calls.txt`, with its
-//! right and its bounds. A user without any right then makes the call of each row.
+//! No call goes around the guards. Each RPC, HTTP route, Kafka key and call of JetStream needs a row in
+//! `every_call/calls.txt`, with its right and its bounds. A user without any right then makes the call of each row.
 //!
 //! `CALLS=Links/Copy` runs only the rows whose call has this text.
 //!
@@ -7,13 +7,14 @@
 //! |---|---|
 //! | `table` | reads the rows |
 //! | `protocol` | what the test needs of a protocol |
-//! | `grpc`, `http`, `kafka` | list the calls from their definitions, and make them |
+//! | `grpc`, `http`, `kafka`, `jetstream` | list the calls from their definitions, and make them |
 //! | `input` | makes one part of an input large |
 //! | `site` | the server, with data that the user must neither see nor change |
 
 mod grpc;
 mod http;
 mod input;
+mod jetstream;
 mod kafka;
 mod protocol;
 mod site;
@@ -28,6 +29,7 @@ use liftbridge_tests::server::within;
 use grpc::Grpc;
 use http::Http;
 use input::{Part, Sizes};
+use jetstream::JetStream;
 use kafka::Kafka;
 use protocol::{Answer, Protocol};
 use site::{HIDDEN, Site, USER};
@@ -53,7 +55,9 @@ const DEFAULT_LIMITS: Limits = Limits { pool_mib: 768, sizes: Sizes { text_bytes
 
 #[test]
 fn each_call_has_a_row_and_each_row_has_a_call() {
-    assert_no_faults(&[unmatched(&Grpc::new()), unmatched(&Http), unmatched(&Kafka::new())].concat());
+    assert_no_faults(
+        &[unmatched(&Grpc::new()), unmatched(&Http), unmatched(&Kafka::new()), unmatched(&JetStream)].concat(),
+    );
 }
 
 #[test]
@@ -80,6 +84,11 @@ async fn each_kafka_key_asks_for_the_right_of_its_row() {
 }
 
 #[tokio::test]
+async fn each_call_of_jetstream_asks_for_the_right_of_its_row() {
+    check_rights(&JetStream).await;
+}
+
+#[tokio::test]
 #[ignore = "slow: sends each text and each list of each call at its largest"]
 async fn the_largest_input_of_an_rpc_hurts_no_other_user() {
     assert_no_faults(&faults_of_largest(&Grpc::new(), &SMALL_LIMITS).await);
@@ -95,6 +104,12 @@ async fn the_largest_input_of_a_route_hurts_no_other_user() {
 #[ignore = "slow: sends each text and each list of each call at its largest"]
 async fn the_largest_input_of_a_kafka_key_hurts_no_other_user() {
     assert_no_faults(&faults_of_largest(&Kafka::new(), &SMALL_LIMITS).await);
+}
+
+#[tokio::test]
+#[ignore = "slow: sends each text and each list of each call at its largest"]
+async fn the_largest_input_of_a_call_of_jetstream_hurts_no_other_user() {
+    assert_no_faults(&faults_of_largest(&JetStream, &SMALL_LIMITS).await);
 }
 
 #[tokio::test]

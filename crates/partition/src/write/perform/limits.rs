@@ -10,8 +10,8 @@ use liftbridge_types::{DiscardPolicy, JetStreamSettings, Offset};
 
 use super::Cycle;
 use crate::errors::{JetStreamRefusal, PublishError};
-use crate::indexing::{Described, Indexing, open_all, read_locally};
 use crate::replica::Leading;
+use crate::state::indexing::{Described, Indexing, open_all, read_locally};
 use crate::write::proposal::Proposal;
 use crate::write::subject_claims::{Condition, SizedSubject, SubjectClaims};
 

@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use tokio::time::timeout;
 use tonic::Code;
 
-use super::http;
+use super::{http, jetstream};
 use crate::access::{Client, enforcing, guarded, password};
 
 /// The user who has a login and no right.
@@ -43,11 +43,13 @@ impl Site {
     pub(super) async fn start(pool_mib: usize) -> Self {
         let options = enforcing()
             .with_config("kafka.listen: 127.0.0.1:0")
+            .with_config("nats: {embedded: true, listen: \"127.0.0.1:0\"}")
             .with_config("cursors.stream.partitions: 1")
             .with_config(format!("limits.requests.bytes: {pool_mib}MiB"));
         let (server, root, data) = guarded(options).await;
         root.put_user(USER, &password(USER)).await;
         root.add(&["allow ada write stream:orders", &format!("allow {HIDDEN} read stream:{HIDDEN}")]).await;
+        root.add(&[&format!("allow {USER} read subject:{}", jetstream::INBOX)]).await;
         root.api().create_stream(requests::stream(HIDDEN)).await.unwrap();
         for name in [TARGET, HIDDEN] {
             add_data(&server, &root, name).await;
@@ -144,6 +146,22 @@ async fn add_data(server: &Server, root: &Client, name: &str) {
     let schema = json!({ "type": "enum", "name": HIDDEN, "symbols": [HIDDEN] });
     let body = json!({ "schema": schema.to_string() });
     ask_as_root(server, &format!("POST /subjects/{name}/versions"), &body.to_string()).await;
+    add_jetstream_data(server, &format!("{name}-js")).await;
+}
+
+/// Creates a JetStream stream with one message, and a consumer with the name [`TARGET`].
+async fn add_jetstream_data(server: &Server, stream: &str) {
+    let config = json!({ "name": stream, "description": HIDDEN, "allow_direct": true });
+    let consumer = json!({ "stream_name": stream, "config": { "durable_name": TARGET, "description": HIDDEN } });
+    for (subject, body) in [
+        (format!("$JS.API.STREAM.CREATE.{stream}"), config.to_string()),
+        (format!("$JS.API.CONSUMER.CREATE.{stream}.{TARGET}"), consumer.to_string()),
+        (stream.to_owned(), HIDDEN.to_owned()),
+    ] {
+        let answer = within(&subject, jetstream::exchange(server, "root", &jetstream::publish(&subject, &body))).await;
+        let answer: Value = serde_json::from_slice(&answer.expect("an answer")).unwrap();
+        assert_eq!(answer.get("error"), None, "{subject}");
+    }
 }
 
 /// What the superuser sees of the data.

@@ -1,6 +1,6 @@
 //! Keeps the subject index of a JetStream stream up to date with the committed messages of its log.
 //!
-//! The index says what it lacks, and whoever needs it reads that. The leader does so with each commit, from memory, so
+//! The index says what it lacks, and its caller reads that. The leader does so with each commit, from memory, so
 //! that the stream is within its limits before a publisher gets its ack. `read/indexed` does the rest: rebuilding,
 //! following on the other replicas, and reading the archive.
 

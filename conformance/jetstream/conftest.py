@@ -8,7 +8,7 @@ from bare_client import BareClient
 from jetstream_server import JetStreamServer
 from server import Cluster
 
-pytest_plugins = ["server_fixtures"]
+pytest_plugins = ["server_fixtures", "peers"]
 
 
 @pytest.fixture

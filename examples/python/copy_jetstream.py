@@ -51,6 +51,8 @@ async def copy(source: JetStreamContext, target: JetStreamContext, stream: str) 
             pending = message.metadata.num_pending
         await asyncio.wait_for(asyncio.gather(*acks), 60)
     await source.delete_consumer(stream, consumer.name)
+    if removed := stored - (await target.stream_info(stream)).state.messages:
+        sys.exit(f"max_bytes or max_age has removed {removed} of the {stored} copies at the target")
     print(f"the target has {stored} copies")
 
 

@@ -15,7 +15,7 @@ use liftbridge_subject_index::{NotLoaded, SubjectIndex};
 use liftbridge_types::Timestamp;
 use liftbridge_types::{BrokerId, JetStreamSettings, PartitionId, StreamId};
 use thiserror::Error;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use crate::broker::JetStreamCalls;
 use crate::errors::LevelNotReached;
@@ -137,24 +137,31 @@ impl JetStreamCalls<'_> {
         question: impl Fn(&SubjectIndex) -> Result<T, NotLoaded> + Send + Sync + 'static,
     ) -> Result<T, JetStreamUnavailable> {
         let question = Arc::new(question);
-        let asking = async {
-            loop {
-                let replica = self.refreshed_replica(stream).await?;
-                let job = {
-                    let replica = Arc::clone(&replica);
-                    let question = Arc::clone(&question);
-                    move || replica.with_index(&*question)
-                };
-                match if effort == IndexEffort::Small { job() } else { self.node.compute.run(owner, job).await } {
-                    Some(Ok(answer)) => return Ok(answer),
-                    Some(Err(lack)) => replica.load_into_index(lack).await.map_err(JetStreamUnavailable::because)?,
-                    None => {}
+        // A search has no deadline. One that is given up would begin again, and so never end.
+        let mut deadline = Instant::now() + INDEX_TIMEOUT;
+        let too_late = |_| JetStreamUnavailable::because("the index of its subjects is being rebuilt");
+        loop {
+            let replica = timeout_at(deadline, self.refreshed_replica(stream)).await.map_err(too_late)??;
+            let question = Arc::clone(&question);
+            let began = Instant::now();
+            let answer = match effort {
+                IndexEffort::Small => replica.with_index(&*question).await,
+                IndexEffort::Large => match replica.search_index(move |index| question(index)).await {
+                    Some(job) => self.node.compute.run(owner, job).await,
+                    None => None,
+                },
+            };
+            deadline += began.elapsed();
+            match answer {
+                Some(Ok(answer)) => return Ok(answer),
+                Some(Err(lack)) => {
+                    let loaded = timeout_at(deadline, replica.load_into_index(lack)).await.map_err(too_late)?;
+                    loaded.map_err(JetStreamUnavailable::because)?;
                 }
-                tokio::task::yield_now().await;
+                None => {}
             }
-        };
-        let too_late = |_| Err(JetStreamUnavailable::because("the index of its subjects is being rebuilt"));
-        timeout(INDEX_TIMEOUT, asking).await.unwrap_or_else(too_late)
+            timeout_at(deadline, tokio::task::yield_now()).await.map_err(too_late)?;
+        }
     }
 
     #[boxed]

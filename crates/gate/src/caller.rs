@@ -93,6 +93,11 @@ impl Caller {
         refusal
     }
 
+    /// Whether both are the same client, and not only the same user.
+    pub fn is(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     /// The client's name and its source.
     pub fn identity(&self) -> &Identity {
         &self.0.actor.identity

@@ -20,6 +20,7 @@ use serde_json::Value;
 use crate::protocol::answers::answer_to;
 use crate::protocol::calls::Call;
 use crate::protocol::errors::stream_not_found;
+use crate::protocol::json::{self, Fields};
 use crate::protocol::stream_config::StreamConfig;
 use crate::questions::Question;
 use crate::refusals::refused;
@@ -80,6 +81,12 @@ impl Calling {
         self.wait_for_quota(Limit::Requests, 1).await?;
         let not_enabled = |reason| ApiError::new(503, 10076, format!("JetStream not enabled: {reason}"));
         self.service.broker.jetstream().check_level().map_err(not_enabled)?;
+        // A deletion with a request, such as a filter, must not delete more than its client expects.
+        if matches!(call, Call::StreamDelete(_) | Call::ConsumerDelete(_))
+            && json::fields_of(request) != Ok(Fields::new())
+        {
+            return Err(ApiError::new(400, 10038, "expected an empty request payload"));
+        }
         match call {
             Call::AccountInfo => self.account_info().await,
             Call::StreamNames => self.stream_names(request),

@@ -113,7 +113,7 @@ impl Consumer {
             return Receivers::default();
         }
         let group = Some(self.config.deliver_group.as_str()).filter(|group| !group.is_empty());
-        outlet.receivers(&self.config.deliver_subject, group, |caller| self.is_open_to(caller))
+        outlet.of_push(&self.config.deliver_subject, group, |caller| self.is_open_to(caller))
     }
 
     /// Begins the time of its inactivity anew. The leader of a queue notes that by itself.

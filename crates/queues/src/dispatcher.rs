@@ -341,8 +341,12 @@ impl Dispatcher {
     /// The earliest time at which a lock, a delay or a pause ends.
     pub fn deadline(&self) -> Option<Millis> {
         let pending = self.pending.first_timer().map(|(due, _)| due);
-        let delayed = self.deferred.time_to_next().map(|wait| self.now.saturating_add(wait));
-        pending.into_iter().chain(delayed).chain(self.postponed.values().copied()).min()
+        let waits = self.deferred.time_to_next().into_iter().chain(self.pause_left());
+        pending
+            .into_iter()
+            .chain(waits.map(|wait| self.now.saturating_add(wait)))
+            .chain(self.postponed.values().copied())
+            .min()
     }
 
     /// Whether nothing is lost or delayed if it is dropped.

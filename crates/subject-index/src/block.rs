@@ -61,6 +61,11 @@ impl Block {
         self.count >= MESSAGES_MAX || self.bytes >= BYTES_TARGET
     }
 
+    /// Whether each of its offsets has a message.
+    pub(crate) fn is_dense(&self) -> bool {
+        self.offsets.end.since(self.offsets.start) == self.count
+    }
+
     pub(crate) fn entries(&self) -> Option<&VecDeque<Entry>> {
         if let Contents::Entries(entries) = &self.contents { Some(entries) } else { None }
     }

@@ -1,8 +1,10 @@
 //! The index of one stream.
 
-use std::collections::VecDeque;
+use std::cell::RefCell;
+use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 
+use liftbridge_types::DiscardPolicy;
 use liftbridge_types::{JetStreamSettings, Offset, Timestamp};
 
 use crate::block::{Block, Entry};
@@ -44,6 +46,8 @@ pub struct SubjectIndex {
     /// The ends of the blocks that have their entries, in the order in which they will lose them. The newest block is
     /// not among them.
     loaded: VecDeque<Offset>,
+    /// Offsets whose messages could not be read. They are not counted.
+    damaged: Vec<Range<Offset>>,
 }
 
 impl SubjectIndex {
@@ -125,6 +129,17 @@ impl SubjectIndex {
         self.end = self.end.max(end);
     }
 
+    /// The messages at these offsets cannot be read. Any filter may match them, so a search stops there.
+    pub fn note_damage(&mut self, offsets: Range<Offset>) {
+        self.damaged.retain(|known| known.end > self.start && *known != offsets);
+        self.damaged.push(offsets);
+    }
+
+    /// The visible offsets whose messages could not be read.
+    pub fn damaged(&self) -> impl Iterator<Item = Range<Offset>> {
+        self.damaged.iter().map(|offsets| offsets.start.max(self.start)..offsets.end).filter(|it| !it.is_empty())
+    }
+
     /// Forgets the messages that the log has removed.
     ///
     /// # Errors
@@ -148,8 +163,10 @@ impl SubjectIndex {
     /// # Errors
     /// Call it again after the load.
     pub fn enforce(&mut self, limits: &JetStreamSettings, now: Option<Timestamp>) -> Result<(), NotLoaded> {
-        let count_max = limits.messages_max.unwrap_or(u64::MAX);
-        let bytes_max = limits.bytes_max.unwrap_or(u64::MAX);
+        // A stream that refuses new messages keeps the old ones, also when its limit is lowered.
+        let in_force = |limit: Option<u64>| limit.filter(|_| limits.discard == DiscardPolicy::Old).unwrap_or(u64::MAX);
+        let count_max = in_force(limits.messages_max);
+        let bytes_max = in_force(limits.bytes_max);
         let is_expired = |time| now.zip(limits.age_max).is_some_and(|(now, age)| now.since(time) >= age);
         while let Some(first) = self.blocks.front() {
             let bytes_before = self.bytes;
@@ -212,8 +229,7 @@ impl SubjectIndex {
         let mut total = 0;
         for block in self.blocks_from(offsets.start).take_while(|block| block.offsets.start < offsets.end) {
             let part = block.offsets.start.max(offsets.start)..block.offsets.end.min(offsets.end);
-            let is_dense = block.offsets.end.since(block.offsets.start) == block.count;
-            total += if part.is_empty() || matches_all && is_dense {
+            total += if part.is_empty() || matches_all && block.is_dense() {
                 part.end.since(part.start)
             } else if part == block.offsets {
                 block.counts().filter(|it| matches(it.subject)).map(|it| u64::from(it.count)).sum()
@@ -224,13 +240,21 @@ impl SubjectIndex {
         Ok(total)
     }
 
-    /// The first visible message from this offset on that the filter matches.
+    /// The first visible message from this offset on that the filter matches, or that is damaged.
     ///
     /// # Errors
     /// When a block with such a message has no entries.
     pub fn first_from(&self, filter: &SubjectFilter, offset: Offset) -> Result<Option<Offset>, NotLoaded> {
+        let damaged = self.damaged().filter(|offsets| offsets.end > offset).map(|offsets| offsets.start.max(offset));
+        Ok(damaged.chain(self.first_readable_from(filter, offset)?).min())
+    }
+
+    fn first_readable_from(&self, filter: &SubjectFilter, offset: Offset) -> Result<Option<Offset>, NotLoaded> {
         let matches = self.matcher(filter);
         for block in self.blocks_from(offset).filter(|block| block.counts().any(|it| matches(it.subject))) {
+            if filter.matches_all() && block.is_dense() {
+                return Ok(Some(offset.max(block.offsets.start)));
+            }
             if let Some(entry) = entries_in(block, &(offset..Offset::MAX))?.find(|entry| matches(entry.subject)) {
                 return Ok(Some(entry.offset));
             }
@@ -240,6 +264,9 @@ impl SubjectIndex {
 
     /// The last visible message that the filter matches.
     pub fn last_of(&self, filter: &SubjectFilter) -> Option<Offset> {
+        if let Some(block) = self.blocks.back().filter(|block| filter.matches_all() && block.is_dense()) {
+            return Some(block.offsets.start.plus(block.count - 1));
+        }
         self.subjects.matching(filter).iter().map(|state| state.last).max()
     }
 
@@ -259,9 +286,13 @@ impl SubjectIndex {
             [only] if !only.has_wildcard() => Some(self.subjects.id_of(only.as_str())),
             _ => None,
         };
+        // Each subject comes again in many blocks, and comparing it with several filters costs more than a lookup.
+        let known = RefCell::new(HashMap::new());
+        let compare = move |id| self.subjects.get(id).is_some_and(|state| filter.matches(&state.name));
         move |id| match only {
             Some(only) => only == Some(id),
-            None => self.subjects.get(id).is_some_and(|state| filter.matches(&state.name)),
+            None if filter.0.len() > 1 => *known.borrow_mut().entry(id).or_insert_with(|| compare(id)),
+            None => compare(id),
         }
     }
 

@@ -15,6 +15,7 @@ mod fixtures;
 mod group_commands;
 mod housekeeping;
 mod http;
+mod jetstream;
 mod links;
 mod log_tools;
 mod misbehaving;

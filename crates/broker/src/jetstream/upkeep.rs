@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use liftbridge_metadata_raft::LogIndex;
 use liftbridge_subject_index::SubjectIndex;
 use liftbridge_types::StreamId;
@@ -64,8 +65,10 @@ fn refresh(broker: &Broker, stream: StreamId) {
 
 fn maybe_trim(broker: &Broker, stream: StreamId, trimmed_bytes: &mut u64) {
     let Some(replica) = broker.node.replicas.streams.replica(stream, Default::default()) else { return };
-    replica.shrink_index();
-    let hidden_bytes = replica.with_index(SubjectIndex::hidden_bytes).unwrap_or(0);
+    // A long search of one stream must not hold up the others.
+    let Some(hidden_bytes) = replica.with_index(SubjectIndex::hidden_bytes).now_or_never().flatten() else { return };
+    let tidied = Arc::clone(&replica);
+    tokio::spawn(async move { tidied.tidy_index().await });
     // An index that was rebuilt counts from 0 again.
     *trimmed_bytes = hidden_bytes.min(*trimmed_bytes);
     if hidden_bytes - *trimmed_bytes >= TRIM_BYTES_MIN && replica.status().leads {

@@ -46,6 +46,10 @@ impl Calling {
         }
         let mut answer = self.describe_stream(&stream).await?;
         answer["did_create"] = true.into();
+        // Clients compare this answer with that of a nats-server without a cluster.
+        if let Some(fields) = answer.as_object_mut().filter(|_| broker.jetstream().other_servers().is_empty()) {
+            fields.remove("cluster");
+        }
         Ok(answer)
     }
 

@@ -6,7 +6,7 @@ use super::feed::Outgoing;
 use super::subject_of;
 use crate::consumers::Consumer;
 use crate::protocol::acks::AckSubject;
-use crate::protocol::status::{Sequences, Status};
+use crate::protocol::status::Sequences;
 
 pub(super) struct Courier {
     pub(super) outlet: Outlet,
@@ -58,17 +58,6 @@ impl Courier {
             sequences: Sequences { consumer_seq, stream_seq: record.offset.next().get() },
             message: NatsMessage { subject, reply: Some(&self.reply), headers: Some(&self.headers), payload },
         }
-    }
-
-    /// The subscribers of the inbox of a pull.
-    pub(super) fn receivers(&mut self, inbox: &str) -> Receivers {
-        self.outlet.receivers(inbox, None, |_| true)
-    }
-
-    pub(super) fn send_status(&mut self, inbox: &str, status: &Status) {
-        let receivers = self.receivers(inbox);
-        self.outlet.send(&receivers, &status.to(inbox));
-        self.outlet.flush();
     }
 }
 

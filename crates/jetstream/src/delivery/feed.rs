@@ -9,8 +9,8 @@ use liftbridge_broker::{FetchGoal, Queue, Record, UseQueue, record_bytes};
 use liftbridge_gate::{Caller, Refusal};
 use liftbridge_queues::{Settlement, TakeLimits, Verdict};
 use liftbridge_types::Offset;
-use tokio::sync::OwnedMutexGuard;
-use tokio::time::sleep;
+use tokio::sync::{OwnedMutexGuard, oneshot};
+use tokio::time::{Instant, sleep};
 
 use super::acking::{add_verdict, settle};
 use super::{fetch_of, subject_of};
@@ -29,6 +29,9 @@ const ROUND_MIN: Duration = Duration::from_millis(50);
 /// The pause after a leader has not answered.
 const FAILURE_PAUSE: Duration = Duration::from_millis(100);
 
+/// For how long a queue goes on without an index that has not answered.
+const ESTIMATE_TIME: Duration = Duration::from_secs(10);
+
 /// The messages of one consumer, for one task.
 pub(super) struct Feed {
     service: Arc<Service>,
@@ -36,6 +39,12 @@ pub(super) struct Feed {
     /// The last count of the messages that are not delivered.
     backlog: Option<Backlog>,
     pub(super) supply: Supply,
+    /// Tells whether the last messages that were not sent are certainly given back.
+    released: Option<oneshot::Receiver<bool>>,
+    /// Whether the leader may count messages as delivered that have not got here.
+    has_lost_messages: bool,
+    /// Until then the backlog is estimated, because the index has not answered.
+    estimates_until: Option<Instant>,
 }
 
 /// What the last take has shown.
@@ -59,6 +68,17 @@ pub(super) struct Taken {
     pub(super) sent_count: usize,
     /// For a consumer in memory: its turn, and the offset behind all that was read.
     read: Option<Read>,
+}
+
+impl Taken {
+    /// Tells each message how many remain after it. The `backlog` lies behind all of them.
+    fn set_pending(&mut self, backlog: u64) {
+        let mut pending = backlog;
+        for message in self.messages.iter_mut().rev() {
+            message.pending = pending;
+            pending += u64::from(message.deliveries == 1);
+        }
+    }
 }
 
 struct Read {
@@ -91,7 +111,15 @@ fn unavailable(reason: impl ToString) -> TakeError {
 
 impl Feed {
     pub(super) fn new(service: Arc<Service>, consumer: Arc<Consumer>) -> Self {
-        Self { service, consumer, backlog: None, supply: Supply::Likely }
+        Self {
+            service,
+            consumer,
+            backlog: None,
+            supply: Supply::Likely,
+            released: None,
+            has_lost_messages: false,
+            estimates_until: None,
+        }
     }
 
     /// Goes on with the newest version of the consumer. Returns whether that still exists.
@@ -205,13 +233,17 @@ impl Feed {
         taken: &mut Taken,
     ) -> Result<Supply, TakeError> {
         let request = caller.admit(UseQueue(Arc::clone(&queue)))?;
-        let queues = self.service.broker.queues();
+        self.give_back_lost(&request).await?;
+        let broker = self.service.broker.clone();
+        let queues = broker.queues();
+        self.has_lost_messages = true;
         for delivery in queues.take_for_consumer(&request, limits(count), Duration::ZERO).await.map_err(unavailable)? {
             for (record, consumer_seq) in delivery.batch.records().zip(delivery.serial..) {
                 let record = record.map_err(unavailable)?;
                 taken.messages.push(Outgoing { record, deliveries: delivery.tries, consumer_seq, pending: 0 });
             }
         }
+        self.has_lost_messages = false;
         if taken.messages.is_empty() {
             return Ok(Supply::Drained);
         }
@@ -223,7 +255,8 @@ impl Feed {
                 progress.map_err(unavailable)?.head.next_offset
             }
         };
-        let backlog = self.count_pending(caller, from, taken).await?;
+        let backlog = self.count_or_estimate(caller, from).await?;
+        taken.set_pending(backlog);
         let has_repetitions = taken.messages.iter().any(|message| message.deliveries > 1);
         let is_short = (taken.messages.len() as u64) < count;
         Ok(if is_short && backlog == 0 && !has_repetitions { Supply::Drained } else { Supply::Likely })
@@ -264,7 +297,8 @@ impl Feed {
         }
         let next = fetched.next.max(first);
         taken.read = Some(Read { next, _turn: turn });
-        let backlog = self.count_pending(caller, next, taken).await?;
+        let backlog = self.count_backlog(caller, next).await?;
+        taken.set_pending(backlog);
         Ok(match backlog {
             0 => Supply::Drained,
             _ if next == first => Supply::Coming,
@@ -272,19 +306,42 @@ impl Feed {
         })
     }
 
-    /// Tells each message how many remain after it. Returns how many there are from this offset on.
-    async fn count_pending(&mut self, caller: &Caller, from: Offset, taken: &mut Taken) -> Result<u64, TakeError> {
+    /// With `ack_policy: all`, the ack of a later message would finish those that were lost on their way here. So all
+    /// that wait for their acks come again first. With any other policy, the lost ones come after their `ack_wait`.
+    async fn give_back_lost(&mut self, request: &Authorized<UseQueue>) -> Result<(), TakeError> {
+        if let Some(released) = self.released.take() {
+            self.has_lost_messages |= released.await != Ok(true);
+        }
+        if self.has_lost_messages && self.consumer.config.ack_policy == AckPolicy::All {
+            let mut verdicts = Vec::new();
+            add_verdict(&mut verdicts, &self.consumer, Offset::ZERO..Offset::MAX, Verdict::Release);
+            if settle(&self.service, request, &verdicts).await.iter().any(|result| result.is_in_doubt) {
+                return Err(unavailable("its leader has not taken back the lost messages"));
+            }
+        }
+        Ok(())
+    }
+
+    /// While the index is being rebuilt, a queue goes on with a count that ignores its filter.
+    async fn count_or_estimate(&mut self, caller: &Caller, from: Offset) -> Result<u64, TakeError> {
+        if self.estimates_until.is_none_or(|end| end <= Instant::now()) {
+            if let Ok(count) = self.count_backlog(caller, from).await {
+                return Ok(count);
+            }
+            self.estimates_until = Some(Instant::now() + ESTIMATE_TIME);
+        }
+        let request =
+            caller.admit(fetch_of(&self.consumer.stream, self.consumer.stream_id, from, FetchGoal::Position))?;
+        Ok(self.service.broker.reading().fetch(request).await.map_err(unavailable)?.high_watermark.since(from))
+    }
+
+    /// How many messages there are for the consumer from this offset on.
+    async fn count_backlog(&mut self, caller: &Caller, from: Offset) -> Result<u64, TakeError> {
         let stream = self.consumer.stream_id;
         let filter = self.consumer.filter.clone();
         let question = CountBacklog { stream: stream.get(), filter, from: from.get(), earlier: self.backlog.take() };
         let backlog = self.service.ask_present_leader(stream, Some(caller.owner()), &question).await;
-        let backlog = self.backlog.insert(backlog.map_err(unavailable)?).count;
-        let mut pending = backlog;
-        for message in taken.messages.iter_mut().rev() {
-            message.pending = pending;
-            pending += u64::from(message.deliveries == 1);
-        }
-        Ok(backlog)
+        Ok(self.backlog.insert(backlog.map_err(unavailable)?).count)
     }
 
     /// Counts the messages that were sent as delivered, and gives the others back.
@@ -294,7 +351,7 @@ impl Feed {
         if !unsent.is_empty() && self.supply == Supply::Drained {
             self.supply = Supply::Likely;
         }
-        match &self.consumer.storage {
+        match &self.consumer.storage.clone() {
             Storage::Queue(queue) => self.settle_taken(queue, sent, unsent),
             Storage::Memory(memory) => {
                 let Some(read) = &taken.read else { return };
@@ -305,7 +362,7 @@ impl Feed {
         }
     }
 
-    fn settle_taken(&self, queue: &Arc<Queue>, sent: &[Outgoing], unsent: &[Outgoing]) {
+    fn settle_taken(&mut self, queue: &Arc<Queue>, sent: &[Outgoing], unsent: &[Outgoing]) {
         let acked = if self.consumer.config.ack_policy == AckPolicy::None { sent } else { &[] };
         let mut verdicts = Vec::new();
         for offset in acked.iter().map(|message| message.record.offset) {
@@ -321,7 +378,13 @@ impl Feed {
         if !verdicts.is_empty() {
             let service = Arc::clone(&self.service);
             let request = Authorized::internal(UseQueue(Arc::clone(queue)));
-            self.service.begin(async move { drop(settle(&service, &request, &verdicts).await) });
+            let (tell, released) = oneshot::channel();
+            if !unsent.is_empty() {
+                self.released = Some(released);
+            }
+            self.service.begin(async move {
+                let _ = tell.send(settle(&service, &request, &verdicts).await.iter().all(|it| !it.is_in_doubt));
+            });
         }
     }
 

@@ -87,6 +87,7 @@ impl Pulls {
             incoming: Some(incoming),
             pulls: VecDeque::new(),
             courier: Courier::new(subscribers),
+            puller: caller.clone(),
             began: Instant::now(),
             has_new: false,
             message_bytes: 1,
@@ -180,6 +181,7 @@ struct WaitingPulls {
     incoming: Option<UnboundedReceiver<Incoming>>,
     pulls: VecDeque<Waiting>,
     courier: Courier,
+    puller: Caller,
     began: Instant,
     /// Whether a pull has come since the last take began.
     has_new: bool,
@@ -253,8 +255,11 @@ impl WaitingPulls {
         self.pulls.retain_mut(|waiting| {
             let step = step_of(&mut waiting.pull);
             match &step {
-                PullStep::Heartbeat => courier.send_status(&waiting.inbox, &Status::heartbeat(courier.last)),
-                PullStep::End(Some(status)) => courier.send_status(&waiting.inbox, status),
+                PullStep::Heartbeat => {
+                    let heartbeat = Status::heartbeat(courier.last);
+                    send_status(courier, &self.puller, &waiting.inbox, &heartbeat);
+                }
+                PullStep::End(Some(status)) => send_status(courier, &self.puller, &waiting.inbox, status),
                 PullStep::Wait | PullStep::End(None) => {}
             }
             !matches!(step, PullStep::End(_))
@@ -275,7 +280,7 @@ impl WaitingPulls {
     /// The subscribers of the first pull. Drops the pulls before it whose inboxes have none any more.
     fn first_receivers(&mut self) -> Option<Receivers> {
         loop {
-            let receivers = self.courier.receivers(&self.pulls.front()?.inbox);
+            let receivers = self.courier.outlet.of_pull(&self.pulls.front()?.inbox, &self.puller);
             if receivers.first().is_some() {
                 return Some(receivers);
             }
@@ -290,7 +295,7 @@ impl WaitingPulls {
         while let Some(waiting) =
             self.pulls.get(position).filter(|_| position < PULLS_PER_TAKE && count < TAKE_COUNT_MAX)
         {
-            if self.courier.receivers(&waiting.inbox).first().is_some() {
+            if self.courier.outlet.of_pull(&waiting.inbox, &self.puller).first().is_some() {
                 count = count.saturating_add(waiting.pull.wanted_count(self.message_bytes));
                 position += 1;
             } else {
@@ -323,10 +328,16 @@ impl WaitingPulls {
                 };
             }
             if let PullStep::End(status) = step {
-                status.iter().for_each(|status| self.courier.send_status(&waiting.inbox, status));
+                status.iter().for_each(|status| send_status(&mut self.courier, &self.puller, &waiting.inbox, status));
                 self.pulls.pop_front();
             }
         }
         self.courier.outlet.flush();
     }
+}
+
+fn send_status(courier: &mut Courier, puller: &Caller, inbox: &str, status: &Status) {
+    let receivers = courier.outlet.of_pull(inbox, puller);
+    courier.outlet.send(&receivers, &status.to(inbox));
+    courier.outlet.flush();
 }

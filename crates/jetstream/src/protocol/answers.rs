@@ -121,8 +121,7 @@ pub(crate) struct ConsumerState {
 impl ConsumerState {
     /// The state of a consumer that waits for no ack. The messages behind its position are not counted yet.
     pub(crate) fn without_acks(delivered: Sequences) -> Self {
-        let ack_floor = if delivered.consumer_seq == 0 { Sequences::default() } else { delivered };
-        Self { delivered, ack_floor, ..Self::default() }
+        Self { delivered, ack_floor: delivered, ..Self::default() }
     }
 
     /// The state of a queue. The messages behind its position are not counted yet.
@@ -130,7 +129,6 @@ impl ConsumerState {
         let totals = progress.head.totals;
         let delivered = Sequences { consumer_seq: totals.delivered, stream_seq: progress.head.next_offset.get() };
         let unfinished = (progress.in_flight + progress.waiting).saturating_sub(progress.released);
-        let finished = totals.acked + totals.dropped + totals.dead.iter().sum::<u64>();
         // A queue does not keep the consumer sequence of each message. This is exact if all come once, in their order.
         let since_oldest = if unfinished == 0 { 0 } else { delivered.stream_seq.saturating_sub(progress.oldest.get()) };
         let ack_floor = Sequences {
@@ -139,7 +137,7 @@ impl ConsumerState {
         };
         Self {
             delivered,
-            ack_floor: if finished == 0 { Sequences::default() } else { ack_floor },
+            ack_floor,
             num_ack_pending: unfinished,
             num_redelivered: progress.redelivered,
             num_pending: progress.released + progress.delayed + progress.due,

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::calls::{ConsumerName, CreateSubject};
 use super::errors::{check, invalid_consumer, invalid_stream, name_mismatch, unless};
 use super::json::{self, Fields, Time, Unsupported, is_default};
-use super::stream_config::{SUBJECTS_MAX, StreamConfig, UNLIMITED, first_overlap, reachable_subject, values};
+use super::stream_config::{SUBJECTS_MAX, StreamConfig, UNLIMITED, reachable_subject, values};
 
 /// The text of a queue that stores the configuration.
 const STORED_AS: &str = "liftbridge.jetstream";
@@ -253,11 +253,9 @@ impl ConsumerConfig {
             unless(too_long_inactive, 10153, "consumer inactive threshold exceeds the stream's `consumer_limits`"),
         ];
         check(400, &rules)?;
-        let too_many_attempts = self.max_deliver >= QueueSettings::TRIES_UNLIMITED.into();
         let paced = "`replay_policy: original` is not supported: pace the messages by their timestamps in the client";
         let per_subject = "`deliver_policy: last_per_subject` is not supported: get the last message of each subject";
         let rules = [
-            unless(too_many_attempts, 10012, "`max_deliver` may be at most 65534: use -1 for no limit"),
             unless(self.replay_policy == ReplayPolicy::Original, 10012, paced),
             unless(self.deliver_policy == DeliverPolicy::LastPerSubject, 10012, per_subject),
         ];
@@ -297,7 +295,13 @@ impl ConsumerConfig {
         if subjects.len() < self.filter_texts().count() {
             return Err(invalid_stream("invalid subject"));
         }
-        check(400, &[unless(first_overlap(&subjects).is_some(), 10138, "consumer subject filters cannot overlap")])
+        let is_covered = |(position, one): (usize, &Subject)| {
+            subjects[position + 1..].iter().any(|other| one.matches(other.as_str()) || other.matches(one.as_str()))
+        };
+        check(
+            400,
+            &[unless(subjects.iter().enumerate().any(is_covered), 10138, "consumer subject filters cannot overlap")],
+        )
     }
 
     /// Checks that a consumer may change from `before` to this configuration.
@@ -354,7 +358,7 @@ impl ConsumerConfig {
         let lock =
             |wait: i64| duration_text(Duration::from_nanos(wait.clamp(MILLISECOND, ACK_WAIT_MAX).unsigned_abs()));
         let has_acks = self.ack_policy != AckPolicy::None;
-        let is_limited = has_acks && self.max_deliver > 0;
+        let is_limited = has_acks && (1..QueueSettings::TRIES_UNLIMITED.into()).contains(&self.max_deliver);
         let open_max = u32::try_from(self.max_ack_pending).ok().filter(|count| has_acks && *count > 0);
         let backoff = Vec::from_iter(self.backoff.iter().copied().filter(|_| has_acks).map(lock));
         let settings = [

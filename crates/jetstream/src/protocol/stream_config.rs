@@ -251,7 +251,7 @@ impl StreamConfig {
         topic_configs.set(TopicConfigs::MESSAGES_RULE, TopicConfigs::AT_LEAST);
         SettingOverrides {
             topic_configs,
-            retention_max_messages: Some(own.messages_max.unwrap_or(0)),
+            retention_max_messages: Some(own.messages_max.filter(|_| self.discard == Discard::Old).unwrap_or(0)),
             retention_max_age: Some(own.age_max.unwrap_or_default()),
             retention_max_bytes: Some(0),
             compact_enabled: Some(false),
@@ -282,7 +282,7 @@ pub(crate) fn reachable_subject(text: &str) -> Option<Subject> {
 }
 
 /// Two of these subjects that match the same message.
-pub(super) fn first_overlap(subjects: &[Subject]) -> Option<[&Subject; 2]> {
+fn first_overlap(subjects: &[Subject]) -> Option<[&Subject; 2]> {
     subjects.iter().enumerate().find_map(|(position, one)| {
         subjects[position + 1..].iter().find(|other| one.overlaps(other)).map(|other| [one, other])
     })

@@ -23,6 +23,8 @@ pub struct Receivers {
     each: Vec<Arc<Subscription>>,
     /// One member of each of these queue groups does.
     groups: Vec<Vec<Arc<Subscription>>>,
+    /// These get a copy, as a subscriber to `>` does. No message is delivered for their sake, or waits for them.
+    onlookers: Vec<Arc<Subscription>>,
 }
 
 impl Outlet {
@@ -30,8 +32,24 @@ impl Outlet {
         Self { dispatcher }
     }
 
-    /// The subscribers of `subject` that are welcome. With a `group`, only the members of that queue group.
-    pub fn receivers(&mut self, subject: &str, group: Option<&str>, is_welcome: impl Fn(&Caller) -> bool) -> Receivers {
+    /// The welcome subscribers of the deliver subject of a push consumer. With a `group`, only the members of that queue
+    /// group. As in nats-server, a subscription with a wildcard only looks on.
+    pub fn of_push(&mut self, subject: &str, group: Option<&str>, is_welcome: impl Fn(&Caller) -> bool) -> Receivers {
+        let mut receivers = self.receivers(subject, group, is_welcome);
+        receivers.keep(|subscription| group.is_some() || *subscription.subject == *subject);
+        receivers
+    }
+
+    /// The subscribers of the inbox of a pull. If the client that has pulled is among them, the others only look on.
+    pub fn of_pull(&mut self, inbox: &str, puller: &Caller) -> Receivers {
+        let mut receivers = self.receivers(inbox, None, |_| true);
+        if receivers.each.iter().any(|subscription| subscription.caller().is(puller)) {
+            receivers.keep(|subscription| subscription.caller().is(puller));
+        }
+        receivers
+    }
+
+    fn receivers(&mut self, subject: &str, group: Option<&str>, is_welcome: impl Fn(&Caller) -> bool) -> Receivers {
         let route = self.dispatcher.route(subject);
         let welcome = |all: &[Arc<Subscription>]| {
             Vec::from_iter(all.iter().filter(|it| !it.is_over() && is_welcome(it.caller())).cloned())
@@ -40,6 +58,7 @@ impl Outlet {
         Receivers {
             each: if group.is_none() { welcome(&route.subscriptions) } else { Vec::new() },
             groups: groups.map(|queue| welcome(&queue.members)).filter(|members| !members.is_empty()).collect(),
+            onlookers: Vec::new(),
         }
     }
 
@@ -52,6 +71,9 @@ impl Outlet {
         for members in &to.groups {
             is_delivered |= self.dispatcher.deliver_to_one(members, message, None);
         }
+        for subscription in to.onlookers.iter().filter(|_| is_delivered) {
+            self.dispatcher.deliver(subscription, message, None);
+        }
         is_delivered
     }
 
@@ -62,6 +84,13 @@ impl Outlet {
 }
 
 impl Receivers {
+    /// Makes the other subscribers onlookers, and leaves out the other members of groups.
+    fn keep(&mut self, is_addressed: impl Fn(&Subscription) -> bool) {
+        self.onlookers.extend(self.each.extract_if(.., |subscription| !is_addressed(subscription)));
+        self.groups.iter_mut().for_each(|members| members.retain(|member| is_addressed(member)));
+        self.groups.retain(|members| !members.is_empty());
+    }
+
     /// The client of the first one. `None` if there is none.
     pub fn first(&self) -> Option<&Caller> {
         self.each.iter().chain(self.groups.iter().flatten()).next().map(|subscription| subscription.caller())

@@ -67,6 +67,11 @@ fn refusal_of(target: &JetStreamTarget, message: &Message, reply: Option<&str>) 
             b"Nats-Expected-Last-Msg-Id" => {
                 ApiError::bad_request("`Nats-Expected-Last-Msg-Id` is not supported: use `Nats-Expected-Last-Sequence`")
             }
+            b"Nats-Expected-Last-Subject-Sequence-Subject"
+                if !message.header_pairs().any(|(name, _)| name == b"Nats-Expected-Last-Subject-Sequence") =>
+            {
+                ApiError::new(400, 10193, "missing sequence for expected last sequence per subject")
+            }
             b"Nats-Rollup" => ApiError::new(500, 10111, "rollup not permitted: purge up to a sequence instead"),
             b"Nats-TTL" => ApiError::new(400, 10166, "per-message TTL is disabled: use the stream's `max_age`"),
             b"Nats-Incr" => ApiError::new(400, 10168, "message counters is disabled: use an expected sequence"),

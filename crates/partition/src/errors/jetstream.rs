@@ -23,6 +23,11 @@ pub enum JetStreamRefusal {
     /// The message has to be compared with the index, which does not know the whole log yet.
     #[error("the index of subjects is being rebuilt: publish again later")]
     IndexNotReady,
+    /// The message has a time to live. The index would go on counting it after that.
+    #[error(
+        "the stream belongs to JetStream's API, so a message cannot have a time to live: use the stream's `max_age`"
+    )]
+    TimeToLive,
 }
 
 classes!(JetStreamRefusal {
@@ -31,12 +36,19 @@ classes!(JetStreamRefusal {
     Self::BytesFull => Full.because("max-bytes"),
     Self::IndexFull => Full.because("subject-index-full"),
     Self::IndexNotReady => Busy.because("subject-index-not-ready"),
+    Self::TimeToLive => BadMessage.because("time-to-live-in-jetstream"),
 });
 
 impl JetStreamRefusal {
     /// All of them.
-    pub const ALL: [Self; 5] =
-        [Self::OtherSubject, Self::MessagesFull, Self::BytesFull, Self::IndexFull, Self::IndexNotReady];
+    pub const ALL: [Self; 6] = [
+        Self::OtherSubject,
+        Self::MessagesFull,
+        Self::BytesFull,
+        Self::IndexFull,
+        Self::IndexNotReady,
+        Self::TimeToLive,
+    ];
 
     /// The refusal whose class has this reason.
     pub fn with_reason(reason: &str) -> Option<Self> {

@@ -21,11 +21,11 @@ impl Partition {
     pub async fn refresh_index(self: &Arc<Self>) -> Result<(), ReadFailure> {
         let indexing = self.indexing()?;
         let goal = readable_end(&self.readable()?.0);
-        if self.next_lack(indexing, goal)?.is_none() {
+        if self.next_lack_in_turn(indexing, goal).await?.is_none() {
             return Ok(());
         }
         let _reading = indexing.reading.lock().await;
-        while let Some(lack) = self.next_lack(indexing, goal)? {
+        while let Some(lack) = self.next_lack_in_turn(indexing, goal).await? {
             self.supply(indexing, &lack).await?;
         }
         Ok(())
@@ -34,12 +34,29 @@ impl Partition {
     /// Whether [`Self::refresh_index`] would have to read, and no caller does that already.
     pub fn is_index_behind(&self) -> bool {
         let Ok((indexing, (seen, _))) = self.indexing().and_then(|it| Ok((it, self.readable()?))) else { return false };
+        let Ok(_turn) = indexing.turns.try_read() else { return false };
         indexing.reading.try_lock().is_ok() && matches!(self.next_lack(indexing, readable_end(&seen)), Ok(Some(_)))
     }
 
-    /// Looks at the index as it is. `None` if there is none. Commits of the partition wait meanwhile.
-    pub fn with_index<T>(&self, look: impl FnOnce(&SubjectIndex) -> T) -> Option<T> {
-        Some(look(&self.context.indexing.get()?.held()?.index))
+    /// Takes a short look at the index as it is. `None` if there is none. Commits of the partition wait meanwhile.
+    pub async fn with_index<T>(&self, look: impl FnOnce(&SubjectIndex) -> T) -> Option<T> {
+        let indexing = self.context.indexing.get()?;
+        let _turn = indexing.turns.read().await;
+        Some(look(&indexing.held()?.index))
+    }
+
+    /// The same for a search that may take long. It waits for its turn, and returns the search as a job for another
+    /// thread.
+    pub async fn search_index<T, F: FnOnce(&SubjectIndex) -> T>(
+        self: &Arc<Self>,
+        search: F,
+    ) -> Option<impl FnOnce() -> Option<T> + use<T, F>> {
+        let turn = Arc::clone(&self.context.indexing.get()?.turns).write_owned().await;
+        let partition = Arc::clone(self);
+        Some(move || {
+            let _turn = turn;
+            Some(search(&partition.context.indexing.get()?.held()?.index))
+        })
     }
 
     /// Reads the messages that a question to the index has lacked.
@@ -52,11 +69,27 @@ impl Partition {
         self.supply(indexing, &Lack::Block(offsets)).await
     }
 
-    /// Frees the memory of the index that only earlier questions have needed.
-    pub fn shrink_index(&self) {
-        if let Some(mut held) = self.context.indexing.get().and_then(|indexing| indexing.held()) {
+    /// Frees the memory of the index that only earlier questions have needed. If messages that were damaged can be read
+    /// again, the index begins anew, so that it has them too.
+    pub async fn tidy_index(self: &Arc<Self>) {
+        let Ok(indexing) = self.indexing() else { return };
+        let damaged = {
+            let _turn = indexing.turns.read().await;
+            let Some(mut held) = indexing.held() else { return };
             held.index.drop_loaded();
+            Vec::from_iter(held.index.damaged().map(|offsets| offsets.start))
+        };
+        for start in damaged {
+            if self.read_for_index(start).await.is_ok_and(|batches| !batches.is_empty()) {
+                let _turn = indexing.turns.read().await;
+                return indexing.forget_from(start);
+            }
         }
+    }
+
+    async fn next_lack_in_turn(&self, indexing: &Indexing, goal: Offset) -> Result<Option<Lack>, ReadFailure> {
+        let _turn = indexing.turns.read().await;
+        self.next_lack(indexing, goal)
     }
 
     fn indexing(&self) -> Result<&Indexing, ReadFailure> {
@@ -75,6 +108,7 @@ impl Partition {
         let (seen, view) = self.readable()?;
         let offsets = lack.offsets();
         let mut batches = Vec::new();
+        let mut gaps = Vec::new();
         let mut next = offsets.start;
         while next < offsets.end && (next == offsets.start || matches!(lack, Lack::Block(_))) {
             match self.read_for_index(next).await {
@@ -84,16 +118,22 @@ impl Partition {
                     batches.extend(read);
                 }
                 Err(ReadFailure::OutOfRange) => return Ok(()),
-                // No reader gets these messages, so they do not count.
-                Err(ReadFailure::Damaged(damaged)) if damaged.end > next => next = damaged.end,
+                Err(ReadFailure::Damaged(damaged)) if damaged.end > next => {
+                    gaps.push(next..damaged.end.min(offsets.end));
+                    next = damaged.end;
+                }
                 Err(failure) => return Err(failure),
             }
         }
         let end = next.min(offsets.end);
+        let turn = indexing.turns.read().await;
         let (now, _) = self.readable()?;
         if now.generation == seen.generation && end <= now.log_end {
-            indexing.lock(self.context.indexed_log(&view, seen.generation, end)).supply(lack, &batches, end)?;
+            let mut held = indexing.lock(self.context.indexed_log(&view, seen.generation, end));
+            held.supply(lack, &batches, end)?;
+            gaps.into_iter().for_each(|offsets| held.index.note_damage(offsets));
         }
+        drop(turn);
         // Reads from memory do not wait, and a rebuild must not keep a thread from its other tasks.
         tokio::task::yield_now().await;
         Ok(())

@@ -38,8 +38,12 @@ pub(crate) struct Indexing {
     held: Mutex<Option<HeldIndex>>,
     /// Whether the index has more memory than its share.
     is_full: AtomicBool,
+    /// Whether the limits have changed since the index began.
+    has_had_other_limits: AtomicBool,
     /// Held by the one task that reads for the index.
     pub(crate) reading: tokio::sync::Mutex<()>,
+    /// A long search holds this alone. So other tasks wait here, instead of blocking their threads at the index.
+    pub(crate) turns: Arc<tokio::sync::RwLock<()>>,
 }
 
 #[derive(Debug)]
@@ -83,7 +87,9 @@ impl Indexing {
             settings: RwLock::new(Arc::new(settings)),
             held: Mutex::default(),
             is_full: AtomicBool::new(false),
+            has_had_other_limits: AtomicBool::new(false),
             reading: tokio::sync::Mutex::default(),
+            turns: Arc::default(),
         }
     }
 
@@ -91,8 +97,26 @@ impl Indexing {
         Arc::clone(&self.settings.read())
     }
 
-    pub(crate) fn set_settings(&self, settings: JetStreamSettings) {
+    pub(crate) fn set_settings(&self, settings: JetStreamSettings, state: &PublishedState) {
+        let limits = |it: &JetStreamSettings| (it.messages_max, it.bytes_max, it.age_max, it.discard);
+        if limits(&settings) == limits(&self.settings()) {
+            *self.settings.write() = Arc::new(settings);
+            return;
+        }
+        let mut held = self.held.lock();
         *self.settings.write() = Arc::new(settings);
+        self.has_had_other_limits.store(true, Ordering::Relaxed);
+        self.drop_if_doubtful(&mut held, state);
+    }
+
+    /// A server may learn late that a limit was raised, and hide messages by the old one. As the next leader it would
+    /// delete them. So a follower begins anew. What the true leader has hidden, that one has removed for good.
+    fn drop_if_doubtful(&self, held: &mut Option<HeldIndex>, state: &PublishedState) {
+        if self.has_had_other_limits.load(Ordering::Relaxed) && !state.seen().leads {
+            self.has_had_other_limits.store(false, Ordering::Relaxed);
+            *held = None;
+            state.limit_visible_start(Offset::ZERO);
+        }
     }
 
     pub(crate) fn is_full(&self) -> bool {
@@ -120,6 +144,7 @@ impl Indexing {
         log: IndexedLog<'_>,
     ) -> MappedMutexGuard<'a, HeldIndex> {
         MutexGuard::map(held, |held| {
+            self.drop_if_doubtful(held, log.state);
             held.take_if(|held| held.generation != log.generation);
             held.get_or_insert_with(|| HeldIndex {
                 index: SubjectIndex::new(log.state.log_start(log.view)),
@@ -163,8 +188,15 @@ impl Indexing {
         while let Some(lack) = self.advance(held, log) {
             let offsets = lack.offsets();
             let is_near = offsets.end.since(offsets.start) <= TURN_MESSAGES_MAX;
-            let batches = is_near.then(|| read_locally(log.view, offsets, &mut budget)).flatten();
-            if batches.is_none_or(|batches| held.supply(&lack, &batches, offsets.end).is_err()) {
+            // New messages go in one read at a time. So what a turn has read is kept when its budget ends.
+            let wanted = match lack {
+                Lack::New(_) => offsets.start..offsets.start.next(),
+                Lack::Block(_) => offsets.clone(),
+            };
+            let batches = is_near.then(|| read_until(log.view, &wanted, offsets.end, &mut budget)).flatten();
+            let Some(batches) = batches else { return false };
+            let end = batches.last().map_or(offsets.end, |last| last.header().end_offset().min(offsets.end));
+            if held.supply(&lack, &batches, end).is_err() {
                 return false;
             }
         }
@@ -201,11 +233,16 @@ pub(crate) fn open_all(batches: &[Batch]) -> Result<Vec<OpenBatch>, BatchError> 
 
 /// All batches at these offsets. `None` if the files do not have them, or they exceed the budget.
 pub(crate) fn read_locally(view: &LogView, offsets: &Range<Offset>, budget: &mut usize) -> Option<Vec<Batch>> {
+    read_until(view, offsets, offsets.end, budget)
+}
+
+/// The same, but the last read may go on up to `limit`.
+fn read_until(view: &LogView, offsets: &Range<Offset>, limit: Offset, budget: &mut usize) -> Option<Vec<Batch>> {
     let mut batches = Vec::new();
     let mut next = Some(offsets.start).filter(|start| *start >= view.log_start())?;
     while next < offsets.end {
-        let read = view.read_tail(next, offsets.end, READ_BYTES);
-        let read = read.or_else(|| view.reader(next).read(offsets.end, READ_BYTES).ok())?;
+        let read = view.read_tail(next, limit, READ_BYTES);
+        let read = read.or_else(|| view.reader(next).read(limit, READ_BYTES).ok())?;
         *budget = budget.checked_sub(read.iter().map(|batch| batch.bytes().len()).sum())?;
         next = read.last()?.header().end_offset();
         batches.extend(read);

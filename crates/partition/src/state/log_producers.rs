@@ -283,6 +283,10 @@ impl LogProducers {
 
     /// Forgets the ids before `start`, because a user has had their messages removed.
     pub(crate) fn forget_ids_before(&mut self, start: Offset) {
+        // The limits of a JetStream stream remove messages in the same way, and must not shorten its duplicate window.
+        if self.context.indexing.get().is_some() {
+            return;
+        }
         self.ids_start = start;
         self.loaded.iter().for_each(|held| held.with(|state| state.ids.forget_before(start)));
     }

@@ -73,6 +73,8 @@ pub(crate) struct Cycle<'a> {
     failure: Option<PublishError>,
     /// Set once a proposal had to be held against a JetStream stream.
     accepted: Option<limits::Accepted>,
+    /// Whether this cycle has tried in vain to bring the index of subjects up to date.
+    is_index_behind: bool,
 }
 
 impl<'a> Cycle<'a> {
@@ -92,6 +94,7 @@ impl<'a> Cycle<'a> {
             began_at,
             failure: None,
             accepted: None,
+            is_index_behind: false,
         };
         cycle.pass_time();
         cycle

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use liftbridge_commitlog::EncodedBatch;
 use liftbridge_subject_index::{SubjectFilter, counted_bytes, header_block_bytes};
-use liftbridge_types::{JetStreamSettings, Message, Subject};
+use liftbridge_types::{JetStreamSettings, Message, Subject, TIME_TO_LIVE_HEADER};
 
 use crate::errors::{JetStreamRefusal, PublishError};
 use crate::requests::Publish;
@@ -41,6 +41,7 @@ impl SubjectClaims {
     pub(crate) fn of_batch(settings: &JetStreamSettings, batch: &EncodedBatch) -> Result<Self, PublishError> {
         let mut claims = Self::default();
         for record in batch.open().records() {
+            check_headers(record.headers())?;
             let header_bytes = header_block_bytes(record.headers());
             let bytes = check(settings, record.key(), header_bytes, record.value().len())?;
             claims
@@ -67,6 +68,7 @@ impl SubjectClaims {
 pub(crate) fn check_publish(settings: &JetStreamSettings, request: &Publish) -> Result<Vec<Condition>, PublishError> {
     let mut conditions = Vec::new();
     for message in request.messages() {
+        check_headers(message.header_pairs())?;
         check(settings, message.key.as_deref(), header_block_bytes(message.header_pairs()), message.value.len())?;
         // A dead letter has the headers of its original.
         if !message.headers.is_empty() && !request.is_from_server {
@@ -74,6 +76,11 @@ pub(crate) fn check_publish(settings: &JetStreamSettings, request: &Publish) -> 
         }
     }
     Ok(conditions)
+}
+
+fn check_headers<'a>(mut headers: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Result<(), JetStreamRefusal> {
+    let expires = headers.any(|(name, _)| name.eq_ignore_ascii_case(TIME_TO_LIVE_HEADER.as_bytes()));
+    if expires { Err(JetStreamRefusal::TimeToLive) } else { Ok(()) }
 }
 
 /// Returns the bytes that the message counts for.

@@ -10,6 +10,7 @@ use std::ops::Range;
 use liftbridge_types::{Offset, QueueApi};
 
 use super::{AppliedSettlement, Dispatcher};
+use crate::state::StreamPartition;
 use crate::state::{PendingRange, Phase};
 use crate::ticket::{Settlement, Verdict};
 
@@ -34,7 +35,8 @@ impl Dispatcher {
         let needs_lock = matches!(verdict, Verdict::Extend | Verdict::Release);
         let takes_verdict = |pending: &PendingRange| match pending.phase {
             Phase::InFlight { .. } => true,
-            Phase::Available | Phase::Waiting { .. } => !needs_lock,
+            // An ack of all earlier messages must not finish one that no client has got.
+            Phase::Available | Phase::Waiting { .. } => !needs_lock && pending.tries > 0,
             Phase::DeadLettering { .. } => false,
         };
         let mut count = 0;
@@ -51,8 +53,22 @@ impl Dispatcher {
         // A leader that has crashed may have delivered further messages. They come again, so no ack of theirs counts.
         let next_offset = self.head(*stream_partition).map_or(Offset::ZERO, |head| head.next_offset);
         let unreached = offsets.start.max(next_offset)..offsets.end;
-        let expired = Vec::from_iter(Some(unreached).filter(|offsets| !offsets.is_empty()));
+        let mut expired = if needs_lock { Vec::new() } else { self.undelivered(*stream_partition, offsets) };
+        expired.extend(Some(unreached).filter(|offsets| !offsets.is_empty()));
         AppliedSettlement { expired, receipt: self.receipt(*stream_partition) }
+    }
+
+    /// Those of these messages that the queue has reached, and that still wait for their first delivery.
+    fn undelivered(&mut self, stream_partition: StreamPartition, offsets: &Range<Offset>) -> Vec<Range<Offset>> {
+        let mut undelivered = Vec::new();
+        for released in self.pending.cut(stream_partition, offsets, |pending| pending.tries == 0) {
+            undelivered.push(released.offsets.clone());
+            self.pending.put(stream_partition, released);
+        }
+        let delayed =
+            self.deferred.pages(stream_partition, offsets).flat_map(|(id, page)| page.delayed.offsets(id.number));
+        undelivered.extend(delayed.filter(|offset| offsets.contains(offset)).map(|offset| offset..offset.next()));
+        undelivered
     }
 
     /// Whether [`Self::take_exhausted`] has anything.

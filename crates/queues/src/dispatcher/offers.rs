@@ -9,6 +9,7 @@ use liftbridge_types::Offset;
 
 use super::workers::Worker;
 use super::{Dispatcher, StateFormat, Trouble, WorkerId, millis};
+use crate::Millis;
 use crate::deferred::PageId;
 use crate::log_slice::Detail;
 use crate::pending_ranges::RangeKind;
@@ -65,10 +66,14 @@ impl Dispatcher {
         }
     }
 
+    /// For how much longer `paused-until` holds.
+    pub(super) fn pause_left(&self) -> Option<Millis> {
+        Some(kafka_time(self.settings.paused_until?).saturating_sub(self.deferred.now())).filter(|left| *left > 0)
+    }
+
     /// The same without any change.
     pub(super) fn offer_for(&self, id: WorkerId, buffered: &[StreamPartition]) -> Option<Offer> {
-        let is_paused_for_now = self.settings.paused_until.is_some_and(|end| self.deferred.now() < kafka_time(end));
-        if self.settings.is_paused || is_paused_for_now {
+        if self.settings.is_paused || self.pause_left().is_some() {
             return None;
         }
         let worker = self.workers.all.get(&id)?;

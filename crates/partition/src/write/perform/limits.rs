@@ -94,10 +94,11 @@ impl Cycle<'_> {
         if !needs_room && takes_new_subjects && conditions.iter().all(|condition| condition.filter.is_none()) {
             return conditions.iter().try_for_each(|condition| check_condition(condition, self.next_offset()));
         }
-        if self.accepted.is_none() {
+        if self.accepted.is_none() && !self.is_index_behind {
             self.append();
             self.refusal_after_failure().map_or(Ok(()), Err)?;
             self.accepted = self.replica.accepted(indexing);
+            self.is_index_behind = self.accepted.is_none();
         }
         let (Some(accepted), Some(held)) = (&self.accepted, indexing.held()) else {
             return Err(JetStreamRefusal::IndexNotReady.into());

@@ -61,3 +61,14 @@ fn the_consumer_sequences_of_released_messages_are_used_again() {
     let again = queue.take(worker, 3).unwrap();
     assert_eq!((again.serial, again.tries, again.offsets), (3, 1, unsent.offsets));
 }
+
+#[test]
+fn an_ack_of_all_earlier_messages_leaves_out_those_that_no_client_has_got() {
+    let mut queue = consumer(&[]);
+    let worker = queue.worker();
+    let [_, unsent, _] = [(); 3].map(|()| queue.take(worker, 2).unwrap());
+    queue.answer(&unsent, Verdict::Release);
+    assert_eq!(queue.settle_offsets(0..6, Verdict::Ack), [span(2..4)]);
+    assert_eq!(queue.totals().acked, 4);
+    assert_eq!(queue.taken(worker, 9), Some((2..4, 1)));
+}

@@ -1,0 +1,113 @@
+//! JetStream's API on real servers. `conformance/jetstream` has the tests with its own clients.
+
+use async_nats::{Client, HeaderMap, Message};
+use futures_util::StreamExt as _;
+use liftbridge_tests::cluster::Cluster;
+use liftbridge_tests::nats;
+use liftbridge_tests::server::{Options, Server, next_check, within};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+const LISTEN: &str = "nats: {embedded: true, listen: \"127.0.0.1:0\"}";
+
+struct Api(Client);
+
+impl Api {
+    async fn of(server: &Server) -> Self {
+        Self(nats::client(&server.nats.expect("it serves NATS clients").to_string()).await)
+    }
+
+    /// Repeats a request while it finds no leader, as JetStream's clients do.
+    async fn ask(&self, subject: &str, headers: &HeaderMap, body: &str) -> Value {
+        within(subject, async {
+            loop {
+                let answer = self.0.request_with_headers(subject.to_owned(), headers.clone(), body.to_owned().into());
+                if let Ok(answer) = answer.await {
+                    let answer: Value = serde_json::from_slice(&answer.payload).unwrap();
+                    if answer["error"]["err_code"] != 10008 {
+                        return answer;
+                    }
+                }
+                next_check().await;
+            }
+        })
+        .await
+    }
+
+    async fn call(&self, call: &str, request: Value) -> Value {
+        let answer = self.ask(&format!("$JS.API.{call}"), &HeaderMap::new(), &request.to_string()).await;
+        assert_eq!(answer.get("error"), None, "{call}");
+        answer
+    }
+
+    /// Publishes a text that is also its message id, and returns its sequence.
+    async fn publish(&self, subject: &str, text: &str) -> u64 {
+        let mut headers = HeaderMap::new();
+        headers.insert("Nats-Msg-Id", text);
+        let ack = self.ask(subject, &headers, text).await;
+        assert_eq!(ack.get("error"), None, "{text}");
+        ack["seq"].as_u64().unwrap()
+    }
+
+    async fn pull(&self, count: usize) -> Vec<Message> {
+        let inbox = self.0.new_inbox();
+        let messages = self.0.subscribe(inbox.clone()).await.unwrap();
+        self.0.publish_with_reply("$JS.API.CONSUMER.MSG.NEXT.A.c", inbox, count.to_string().into()).await.unwrap();
+        within("the pulled messages", messages.take(count).collect()).await
+    }
+
+    /// The first and the last sequence of the stream.
+    async fn sequences(&self) -> [Value; 2] {
+        let info = self.call("STREAM.INFO.A", json!({})).await;
+        ["first_seq", "last_seq"].map(|field| info["state"][field].clone())
+    }
+}
+
+fn texts(messages: &[Message]) -> Vec<&str> {
+    messages.iter().map(|message| str::from_utf8(&message.payload).unwrap()).collect()
+}
+
+#[tokio::test]
+async fn what_a_limit_has_removed_stays_away_and_its_id_is_remembered() {
+    let data = TempDir::new().unwrap();
+    let options = Options::default().with_config(LISTEN);
+    let server = Server::start_with(&data.path().join("data"), &options).await;
+    let api = Api::of(&server).await;
+    api.call("STREAM.CREATE.A", json!({ "name": "A", "max_msgs": 2 })).await;
+    for text in ["one", "two", "three"] {
+        api.publish("A", text).await;
+    }
+    assert_eq!(api.sequences().await, [2, 3]);
+    api.call("STREAM.UPDATE.A", json!({ "name": "A" })).await;
+    assert_eq!(api.publish("A", "one").await, 1);
+    server.stop().await;
+
+    let server = Server::start_with(&data.path().join("data"), &options).await;
+    let api = Api::of(&server).await;
+    assert_eq!(api.sequences().await, [2, 3]);
+    assert_eq!(api.publish("A", "one").await, 1);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_consumer_goes_on_at_another_server_when_its_leader_is_killed() {
+    let mut cluster = Cluster::start(3, &Options::default().with_config(LISTEN)).await;
+    let api = Api::of(cluster.members[0].running()).await;
+    let created = api.call("STREAM.CREATE.A", json!({ "name": "A", "subjects": ["a.*"], "num_replicas": 3 })).await;
+    let leader = created["cluster"]["leader"].as_str().unwrap();
+    let api = Api::of(cluster.other_than(leader)).await;
+    let config =
+        json!({ "durable_name": "c", "ack_policy": "explicit", "filter_subject": "a.x", "ack_wait": 1_000_000_000 });
+    api.call("CONSUMER.CREATE.A.c", json!({ "stream_name": "A", "config": config })).await;
+    for (subject, text) in [("a.x", "done"), ("a.y", "other"), ("a.x", "open")] {
+        api.publish(subject, text).await;
+    }
+    let pulled = api.pull(2).await;
+    assert_eq!(texts(&pulled), ["done", "open"]);
+    within("a confirmed ack", api.0.request(pulled[0].reply.clone().unwrap(), "+ACK".into())).await.unwrap();
+
+    cluster.member(leader).kill().await;
+    assert_eq!(api.publish("a.x", "open").await, 3);
+    assert_eq!(texts(&api.pull(1).await), ["open"]);
+    assert_eq!(api.publish("a.x", "later").await, 4);
+}

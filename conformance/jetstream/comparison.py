@@ -14,7 +14,7 @@ MISSING = "(missing)"
 
 
 def comparable(value: Any) -> Any:
-    """An answer without its times, its descriptions of errors, and what a server says about its own version."""
+    """An answer without its times, its descriptions of errors, and what a server says about itself."""
     match value:
         case list():
             return [comparable(item) for item in value]
@@ -27,22 +27,13 @@ def comparable(value: Any) -> Any:
                 name: text for name, text in (fields.pop("metadata", None) or {}).items() if name[:6] != "_nats."
             }:
                 fields["metadata"] = own
-            if "ack_floor" in fields:
-                drop_inexact_floor(fields)
             return fields
     return value
 
 
-def drop_inexact_floor(info: dict[str, Any]) -> None:
-    """The guide lists when `ack_floor` differs. The test cannot see each redelivery here, so it checks the rest."""
-    config = info["config"]
-    if config.get("filter_subject") or config.get("filter_subjects"):
-        del info["ack_floor"]
-
-
 def shown(message: Message) -> dict[str, Any]:
     """All of a message that does not depend on the time or the inbox."""
-    # Clients tell the statuses 404, 408 and 409 apart by their words.
+    # Clients read the words of these two statuses.
     status = message.status if message.status[:3] in {"404", "409"} else message.status[:3]
     headers = [[name, "a time" if name == "Nats-Time-Stamp" else value] for name, value in message.headers]
     result: dict[str, Any] = {"status": status, "headers": headers}
@@ -70,6 +61,8 @@ class Pair:
     def __init__(self, theirs: BareClient, ours: BareClient) -> None:
         self.theirs, self.ours = theirs, ours
         self.history: list[str] = []
+        # Removes the known differences from the answer to a call.
+        self.leave_out: Callable[[Any], None] = lambda _: None
 
     def __iter__(self) -> Iterator[BareClient]:
         return iter((self.theirs, self.ours))
@@ -81,17 +74,21 @@ class Pair:
 
     def request(self, subject: str, body: Body = b"", headers: Headers = ()) -> Any:
         theirs, ours = (shown(client.request(subject, body, headers)) for client in self)
+        for answer in (theirs, ours):
+            self.leave_out(answer["payload"])
         self.compare(describe(subject, body, headers), theirs, ours)
         return theirs["payload"]
 
     def call(self, call: str, body: Body = b"") -> Any:
         return self.request(f"$JS.API.{call}", body)
 
-    def settled(self, call: str, body: Body = b"", adjust: Callable[[Any], Any] = lambda answer: answer) -> Any:
+    def settled(self, call: str, body: Body = b"") -> Any:
         """Repeats a call that changes nothing, until the answers agree."""
         deadline = time.monotonic() + SETTLING_SECONDS
         while True:
-            theirs, ours = (adjust(comparable(client.try_call(call, body))) for client in self)
+            theirs, ours = (comparable(client.try_call(call, body)) for client in self)
+            for answer in (theirs, ours):
+                self.leave_out(answer)
             if not any(differences(theirs, ours)) or time.monotonic() > deadline:
                 self.compare(describe(call, body), theirs, ours)
                 return theirs

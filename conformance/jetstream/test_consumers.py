@@ -443,3 +443,43 @@ def test_the_pull_of_a_client_that_has_left_takes_no_place_and_no_message(server
     wait_until(lambda: pull(client, expires=nanos(0.05)).status == "408 Request Timeout", "room for a pull")
     publish(client, 1)
     assert attempt(pull(client)) == (1, 1)
+
+
+@both_kinds
+@pytest.mark.parametrize("watcher", [("to.*", ""), ("to.x", "group")], ids=["a wildcard", "a group"])
+def test_only_a_subscriber_of_exactly_the_deliver_subject_starts_deliveries(client, kind, watcher):
+    publish(client, 1)
+    watching = client.subscribe(*watcher)
+    add_consumer(client, deliver_subject="to.x", **kind)
+    time.sleep(SHORT)
+    assert (info(client)["num_pending"], info(client).get("push_bound")) == (1, None)
+    assert not client.received[watching]
+    assert attempt(client.next(client.subscribe("to.x"))) == (1, 1)
+
+
+def test_a_pull_with_no_wait_and_expires_ends_with_its_first_messages(client):
+    add_consumer(client)
+    inbox = client.ask(f"{NEXT}.c", {"batch": 2, "no_wait": True, "expires": HOUR})
+    publish(client, 1)
+    assert sequence(client.next(inbox)) == 1
+    assert client.next(inbox).status == "404 No Messages"
+
+
+def test_a_shorter_ack_wait_applies_to_the_messages_in_flight(client):
+    publish(client, 1)
+    add_consumer(client)
+    pull(client)
+    add_consumer(client, ack_wait=nanos(SHORT))
+    assert attempt(pull(client)) == (1, 2)
+
+
+def test_a_new_deliver_subject_gets_the_messages_in_flight(client):
+    publish(client, 1)
+    old = client.subscribe("old")
+    add_consumer(client, deliver_subject="old")
+    client.next(old)
+    client.unsubscribe(old)
+    wait_until(lambda: not info(client).get("push_bound"), "the end of the subscription")
+    new = client.subscribe("new")
+    add_consumer(client, deliver_subject="new")
+    assert attempt(client.next(new)) == (1, 2)

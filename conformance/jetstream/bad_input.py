@@ -1,0 +1,232 @@
+"""Requests at the edges of what is allowed. Each finds the stream A with three messages, and its pull consumer c."""
+
+from typing import Any
+
+from bare_client import Body
+
+SECOND = 10**9
+Request = tuple[str, Body, list[tuple[str, str]]]
+
+STREAM_FIELDS: list[dict[str, Any]] = [
+    {},
+    {"name": "other"},
+    {"name": ""},
+    {"name": 7},
+    {"subjects": []},
+    {"subjects": "N"},
+    {"subjects": [""]},
+    {"subjects": ["a b"]},
+    {"subjects": ["a..b"]},
+    {"subjects": ["a.>.b"]},
+    {"subjects": ["a", "a"]},
+    {"subjects": ["a.*", "a.b"]},
+    {"subjects": ["A.x"]},
+    {"subjects": [">"]},
+    {"subjects": ["$JS.API.>"]},
+    {"subjects": ["$JS.>"]},
+    {"retention": "other"},
+    {"storage": "tape"},
+    {"discard": "all"},
+    {"compression": "s2"},
+    {"compression": "zip"},
+    {"max_msgs": -2},
+    {"max_msgs": "1"},
+    {"max_msgs": 1.5},
+    {"max_msgs": 2**63 - 1},
+    {"max_msgs": 2**63},
+    {"max_msgs": None},
+    {"max_bytes": -2},
+    {"max_msg_size": -2},
+    {"max_consumers": -2},
+    {"max_msgs_per_subject": -1},
+    {"max_age": -1},
+    {"max_age": 1},
+    {"max_age": 60 * SECOND},
+    {"max_age": 60 * SECOND, "duplicate_window": 61 * SECOND},
+    {"duplicate_window": -1},
+    {"duplicate_window": 1},
+    {"duplicate_window": 30 * 86400 * SECOND},
+    {"num_replicas": -1},
+    {"num_replicas": 6},
+    {"discard_new_per_subject": True},
+    {"no_ack": True},
+    {"mirror_direct": True},
+    {"consumer_limits": {}},
+    {"consumer_limits": {"max_ack_pending": 5, "inactive_threshold": 60 * SECOND}},
+    {"unknown": 1},
+]
+
+CONSUMER_FIELDS: list[dict[str, Any]] = [
+    {},
+    {"durable_name": ""},
+    {"durable_name": "other"},
+    {"name": "other"},
+    {"durable_name": "a.b"},
+    {"ack_policy": "other"},
+    {"ack_policy": "none", "max_ack_pending": 5},
+    {"ack_policy": "none", "backoff": [SECOND]},
+    {"deliver_policy": "other"},
+    {"deliver_policy": "by_start_sequence"},
+    {"deliver_policy": "by_start_time"},
+    {"deliver_policy": "by_start_time", "opt_start_time": "yesterday"},
+    {"deliver_policy": "new", "opt_start_seq": 1},
+    {"opt_start_seq": 1},
+    {"opt_start_seq": -1},
+    {"opt_start_time": "2020-01-01T00:00:00Z"},
+    {"ack_wait": -1},
+    {"ack_wait": 1},
+    {"ack_wait": 365 * 86400 * SECOND},
+    {"max_deliver": -2},
+    {"backoff": [SECOND, 2 * SECOND]},
+    {"backoff": [SECOND, 2 * SECOND], "max_deliver": 2},
+    {"backoff": [SECOND, 2 * SECOND], "max_deliver": 1},
+    {"backoff": [-1]},
+    {"backoff": [0]},
+    {"filter_subject": "other"},
+    {"filter_subject": "A..x"},
+    {"filter_subject": "A.>.x"},
+    {"filter_subjects": [""]},
+    {"filter_subjects": ["A.x"]},
+    {"filter_subjects": ["A.x", "A.x"]},
+    {"filter_subjects": ["A.x", "A.*"]},
+    {"filter_subjects": ["A.x.*", "A.*.y"]},
+    {"filter_subject": "A.x", "filter_subjects": ["A.y"]},
+    {"max_waiting": -1},
+    {"max_ack_pending": -2},
+    {"max_batch": -1},
+    {"max_bytes": -1},
+    {"max_expires": 1},
+    {"max_expires": -1},
+    {"inactive_threshold": -1},
+    {"idle_heartbeat": SECOND},
+    {"flow_control": True},
+    {"deliver_group": "g"},
+    {"deliver_subject": "to"},
+    {"deliver_subject": "to.*"},
+    {"deliver_subject": "to..x"},
+    {"deliver_subject": "A.x"},
+    {"deliver_subject": "to", "max_waiting": 1},
+    {"deliver_subject": "to", "max_batch": 1},
+    {"deliver_subject": "to", "flow_control": True},
+    {"deliver_subject": "to", "idle_heartbeat": 1},
+    {"deliver_subject": "to", "ack_policy": "none", "max_ack_pending": 5},
+    {"num_replicas": -1},
+    {"pause_until": "2200-01-01T00:00:00Z"},
+    {"unknown": 1},
+]
+
+BROKEN_BODIES: list[Body] = ["{", "[]", "null", "text", '{"unknown":1}', "{}", ""]
+CALLS = [
+    *(f"STREAM.{verb}.{name}" for verb in ["CREATE", "UPDATE", "INFO", "DELETE", "PURGE", "MSG.GET"] for name in "AN"),
+    *(f"CONSUMER.{verb}.{name}" for verb in ["CREATE", "INFO", "DELETE", "PAUSE"] for name in ["A.c", "A.n", "N.c"]),
+    *(f"CONSUMER.{verb}.{name}" for verb in ["NAMES", "LIST"] for name in "AN"),
+    "STREAM.NAMES",
+    "STREAM.LIST",
+    "DIRECT.GET.A",
+]
+BODIES = [(call, body) for call in CALLS for body in BROKEN_BODIES]
+GETS: list[Body] = [
+    {"seq": -1},
+    {"seq": 2**64 - 1},
+    {"seq": 1, "last_by_subj": "A.x"},
+    {"last_by_subj": "A.x", "next_by_subj": "A.x"},
+    {"start_time": "2020-01-01T00:00:00Z"},
+    {"start_time": "2200-01-01T00:00:00Z"},
+    {"start_time": "2020-01-01T00:00:00Z", "seq": 2},
+    {"start_time": "2020-01-01T00:00:00Z", "next_by_subj": "A.y"},
+    {"seq": 1, "no_hdr": True},
+]
+OTHER_CALLS: list[tuple[str, Body]] = [
+    *((f"{call}.A", body) for call in ["STREAM.MSG.GET", "DIRECT.GET"] for body in GETS),
+    ("DIRECT.GET.A.A.x", {"seq": 1}),
+    ("STREAM.PURGE.A", {"seq": 1, "keep": 1}),
+    ("STREAM.PURGE.A", {"seq": -1}),
+    ("STREAM.PURGE.A", {"seq": 1}),
+    ("STREAM.PURGE.A", {"keep": 2**63}),
+    ("STREAM.INFO.A", {"subjects_filter": ">", "offset": 1}),
+    ("STREAM.INFO.A", {"deleted_details": True}),
+    ("STREAM.CREATE.a/b", {"name": "a/b"}),
+    ("STREAM.CREATE." + "n" * 256, {"name": "n" * 256}),
+    ("STREAM.CREATE.ø$%", {"name": "ø$%"}),
+    ("STREAM.UPDATE.A", {"name": "A", "subjects": ["A.>"], "storage": "memory"}),
+    ("STREAM.UPDATE.A", {"name": "A", "subjects": ["A.>"], "max_consumers": 5}),
+    ("STREAM.UPDATE.A", {"name": "A", "subjects": ["other"]}),
+    ("CONSUMER.CREATE.A.n", {"stream_name": "A"}),
+    ("CONSUMER.CREATE.A.n", {"stream_name": "B", "config": {}}),
+    ("CONSUMER.CREATE.A.n", {"stream_name": "A", "config": {}, "action": "other"}),
+    ("CONSUMER.CREATE.A.n.A.x", {"stream_name": "A", "config": {"filter_subject": "A.y"}}),
+    ("CONSUMER.CREATE.A.a/b", {"stream_name": "A", "config": {"durable_name": "a/b"}}),
+    ("CONSUMER.CREATE.A.ø$%", {"stream_name": "A", "config": {"durable_name": "ø$%"}}),
+    ("CONSUMER.CREATE.A", {"stream_name": "A", "config": {"durable_name": "n"}}),
+    ("CONSUMER.DURABLE.CREATE.A.n", {"stream_name": "A", "config": {}}),
+    ("CONSUMER.PAUSE.A.c", {"pause_until": "soon"}),
+]
+PULLS: list[Body] = [
+    "",
+    "{",
+    "{}",
+    "0",
+    "-1",
+    {"batch": 0},
+    {"batch": -1},
+    {"batch": "1"},
+    {"batch": 1, "max_bytes": -1},
+    {"batch": 1, "idle_heartbeat": SECOND},
+    {"batch": 1, "idle_heartbeat": 60 * SECOND, "expires": 100 * SECOND},
+]
+HEADERS = [
+    [("Nats-Expected-Last-Sequence", "text")],
+    [("Nats-Expected-Last-Sequence", "-1")],
+    [("Nats-Expected-Last-Sequence", "")],
+    [("Nats-Expected-Last-Subject-Sequence", "text")],
+    [("Nats-Expected-Last-Subject-Sequence-Subject", "A.x")],
+    [("nats-expected-last-sequence", "9")],
+    [("Nats-Expected-Stream", "")],
+    [("Nats-Msg-Id", "")],
+    [("Nats-Msg-Id", "i" * 2000)],
+    [("Nats-Rollup", "sub")],
+    [("Nats-Rollup", "all")],
+    [("Nats-TTL", "1h")],
+    [("Nats-Incr", "+1")],
+    [("Nats-Batch-Id", "b"), ("Nats-Batch-Sequence", "0")],
+    [("Nats-Batch-Id", "b"), ("Nats-Batch-Sequence", "2")],
+    [("Nats-Batch-Id", "b"), ("Nats-Batch-Sequence", "1"), ("Nats-Batch-Commit", "eob")],
+    [("Nats-Batch-Sequence", "1"), ("Nats-Batch-Commit", "1")],
+]
+
+
+def is_same(call: str, body: Body) -> bool:
+    """Whether both servers have the same answer. They read a broken body at different points of their checks."""
+    if body in ["", "{}"]:
+        return not call.startswith(("STREAM.UPDATE", "STREAM.MSG.GET.N", "CONSUMER.CREATE.N"))
+    is_missing = "N" in call.split(".")
+    return not (is_missing or body in ["null", "text"] or call.startswith("CONSUMER.INFO"))
+
+
+def consumer(fields: dict[str, Any]) -> dict[str, Any]:
+    return {"stream_name": "A", "config": {"durable_name": "n", "ack_policy": "explicit"} | fields}
+
+
+REQUESTS: dict[str, list[Request]] = {
+    "streams": [("$JS.API.STREAM.CREATE.N", {"name": "N"} | fields, []) for fields in STREAM_FIELDS],
+    "consumers": [("$JS.API.CONSUMER.CREATE.A.n", consumer(fields), []) for fields in CONSUMER_FIELDS],
+    "bodies": [(f"$JS.API.{call}", body, []) for call, body in BODIES if is_same(call, body)],
+    "calls": [(f"$JS.API.{call}", body, []) for call, body in OTHER_CALLS],
+    "pulls": [("$JS.API.CONSUMER.MSG.NEXT.A.c", body, []) for body in PULLS],
+    "headers": [("A.x", "#", headers) for headers in HEADERS],
+}
+ANSWERS_MAY_DIFFER: list[Request] = [
+    *((f"$JS.API.{call}", body, []) for call, body in BODIES if not is_same(call, body)),
+    *(("$JS.API.CONSUMER.MSG.NEXT.A.c", body, []) for body in ["[]", "text", {"unknown": 1}, {"expires": -1}]),
+    ("$JS.API.STREAM.CREATE.X", {"name": "X", "subjects": ["$SYS.>"]}, []),
+    ("$JS.API.STREAM.CREATE.Y", {"name": "Y", "max_msg_size": 2**31, "description": "d" * 4097}, []),
+    ("$JS.API.CONSUMER.CREATE.A.n", consumer({"deliver_subject": "$JS.API.INFO", "description": "d" * 4097}), []),
+    ("$JS.API.CONSUMER.CREATE.A.n.A.x", consumer({"filter_subjects": ["A.x"]}), []),
+    ("$JS.API.STREAM.MSG.GET.A", {"last_by_subj": "A..x"}, []),
+    ("$JS.API.DIRECT.GET.A", {"next_by_subj": "A.>.x"}, []),
+    ("$JS.API.STREAM.INFO.A", {"subjects_filter": ">", "offset": 9}, []),
+    ("A.x", "#", [("Nats-Batch-Id", "b")]),
+    ("A.x", "#", [("Nats-Batch-Id", "b" * 65), ("Nats-Batch-Sequence", "1")]),
+    ("A.x", "#", [("Nats-Batch-Id", "b"), ("Nats-Batch-Sequence", "1"), ("Nats-Batch-Commit", "other")]),
+    ("A.x", "#", [("large", "h" * 70_000)]),
+]

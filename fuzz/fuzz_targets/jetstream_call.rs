@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use libfuzzer_sys::fuzz_target;
 use liftbridge_broker::Queue;
-use liftbridge_types::{GroupId, Offset};
+use liftbridge_types::GroupId;
 
 use jetstream::protocol::acks::{Ack, AckSubject};
 use jetstream::protocol::calls::{ApiSubject, Call, CreateSubject};
@@ -51,7 +51,7 @@ fn call(call: Call<'_>, request: &[u8]) {
             }
         }
         Call::ConsumerCreate(subject) => create_consumer(subject, request),
-        Call::StreamPurge(_) => drop(PurgeRequest::parse(request).map(|purge| purge.new_start(Offset::new(7)))),
+        Call::StreamPurge(_) => drop(PurgeRequest::parse(request)),
         Call::MessageGet(_) => drop(GetRequest::parse(request)),
         Call::StreamInfo(_) => drop(json::parse::<InfoRequest>(request)),
         Call::ConsumerPause(_) => drop(json::parse::<PauseRequest>(request)),

@@ -135,7 +135,7 @@ pub enum ChangeStreamError {
     /// The settings follow from the configuration of a JetStream stream.
     #[error(
         "the stream belongs to JetStream's API: change its limits and its duplicate window with `nats stream edit`. It \
-         always syncs, and has no compaction, concurrency control or automatic pause"
+         always syncs, has no compaction or concurrency control, and cannot be paused"
     )]
     OfJetStream,
     /// The settings would make the stream an unfit copy of its source in another cluster.

@@ -169,9 +169,6 @@ impl JetStreamCalls<'_> {
         let no_leader = || JetStreamUnavailable::because("its leader is changing");
         let stream = self.node.replicas.streams.get_by_id(stream).ok_or_else(no_leader)?;
         let partition = stream.partitions.first().ok_or_else(no_leader)?;
-        if partition.is_pausing() {
-            return Err(JetStreamUnavailable::because("the stream is paused: `streams resume` opens it again"));
-        }
         partition.wait_for_certain_replica().await;
         let replica = partition.replica_for(Purpose::Answer).ok_or_else(no_leader)?;
         // A new leader may not know yet all that its predecessor has committed.

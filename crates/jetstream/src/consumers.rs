@@ -99,6 +99,10 @@ impl Consumer {
         StreamPartition { stream: self.stream_id, partition: PartitionId::default() }
     }
 
+    pub(crate) fn is_paused_by_operator(&self) -> bool {
+        matches!(&self.storage, Storage::Queue(queue) if queue.settings().is_paused)
+    }
+
     /// Whether a client may get its messages. Nothing is recorded.
     pub(crate) fn is_open_to(&self, caller: &Caller) -> bool {
         match &self.storage {

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::protocol::json;
 use crate::service::Service;
 pub(crate) use of_consumers::{AskClients, CountInMemory, DeleteFromMemory, DescribeInMemory, ListInMemory};
-pub(crate) use of_index::{AskState, Backlog, CountBacklog, Find, Search, StoreStart, SubjectsPage};
+pub(crate) use of_index::{AskState, Backlog, CountBacklog, Find, PlanPurge, Search, StoreStart, SubjectsPage};
 
 /// For how long a call waits for a leader. Clients wait five seconds for their answer.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(4);
@@ -136,6 +136,7 @@ async fn read_and_answer(service: &Service, question: &[u8]) -> Answered<Value> 
         AskState::NAME => answer_as::<AskState>(service, envelope).await,
         Find::NAME => answer_as::<Find>(service, envelope).await,
         CountBacklog::NAME => answer_as::<CountBacklog>(service, envelope).await,
+        PlanPurge::NAME => answer_as::<PlanPurge>(service, envelope).await,
         StoreStart::NAME => answer_as::<StoreStart>(service, envelope).await,
         AskClients::NAME => answer_as::<AskClients>(service, envelope).await,
         CountInMemory::NAME => answer_as::<CountInMemory>(service, envelope).await,

@@ -127,8 +127,7 @@ fn delete_from_memory_if_inactive(service: &Service, consumer: &Consumer) {
 }
 
 fn is_paused(service: &Service, consumer: &Consumer) -> bool {
-    let by_operator = matches!(&consumer.storage, Storage::Queue(queue) if queue.settings().is_paused);
-    by_operator || consumer.config.pause_remaining(service.broker.jetstream().now()).is_some()
+    consumer.is_paused_by_operator() || consumer.config.pause_remaining(service.broker.jetstream().now()).is_some()
 }
 
 /// A queue with an `inactive_threshold` whose stream this server leads.

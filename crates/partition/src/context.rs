@@ -49,10 +49,13 @@ impl PartitionContext {
 
     /// Begins or goes on to index the subjects, if these are the settings of a JetStream stream.
     pub(crate) fn index_under(&self, settings: &StreamSettings) {
-        if let Some(settings) = JetStreamSettings::of(&settings.topic_configs) {
-            self.indexing
-                .get_or_init(|| Box::new(Indexing::new(settings.clone())))
-                .set_settings(settings, &self.published_state);
+        let configs = &settings.topic_configs;
+        if let Some(settings) = JetStreamSettings::of(configs) {
+            self.indexing.get_or_init(|| Box::new(Indexing::new(settings.clone()))).set_settings(
+                settings,
+                configs,
+                &self.published_state,
+            );
         }
     }
 

@@ -262,6 +262,24 @@ impl SubjectIndex {
         Ok(None)
     }
 
+    /// Where the last `count` visible messages begin. A failover of a mirror leaves a gap in the offsets, so that is not
+    /// always so far before the end.
+    ///
+    /// # Errors
+    /// When the block there has no entries.
+    pub fn start_of_last(&self, count: u64) -> Result<Offset, NotLoaded> {
+        let mut left = count;
+        for block in self.blocks.iter().rev() {
+            if left < block.count {
+                let mut entries = entries_in(block, &block.offsets)?;
+                let first_kept = usize::try_from(block.count - left).ok().and_then(|position| entries.nth(position));
+                return Ok(first_kept.map_or(block.offsets.end, |entry| entry.offset));
+            }
+            left -= block.count;
+        }
+        Ok(self.start)
+    }
+
     /// The last visible message that the filter matches.
     pub fn last_of(&self, filter: &SubjectFilter) -> Option<Offset> {
         if let Some(block) = self.blocks.back().filter(|block| filter.matches_all() && block.is_dense()) {

@@ -9,6 +9,7 @@ use liftbridge_metadata_raft::{
     Part, PartitionName, Stream,
 };
 use liftbridge_tiered_storage::ArchiveError;
+use liftbridge_types::JetStreamSettings;
 use liftbridge_types::{ArchivePointer, PartitionId, StreamId, StreamName, Timestamp, duration_text};
 use tokio::time::Instant;
 
@@ -35,10 +36,17 @@ impl Node {
             self.replicas.clock.now().since(*oldest) > age.saturating_add(age / RETENTION_SLACK_DIVISOR)
         })?;
         stream.overrides.retention_max_age = Some(Duration::ZERO);
+        let mut command = "streams alter --retention-max-age";
+        let configs = &mut stream.overrides.topic_configs;
+        if let Some(mut jetstream) = JetStreamSettings::of(configs) {
+            jetstream.age_max = None;
+            let json = configs.get::<String>(JetStreamSettings::CONFIG).unwrap_or_default();
+            jetstream.to_configs(&json).iter().for_each(|(name, text)| configs.set(name, text));
+            command = "nats stream edit --max-age";
+        }
         let (name, age) = (&stream.name, duration_text(age));
         Some(format!(
-            "`{name}` gets no age limit, because {age} would remove its old messages. Set one with `streams alter \
-             --retention-max-age`"
+            "`{name}` gets no age limit, because {age} would remove its old messages. Set one with `{command}`"
         ))
     }
 

@@ -147,6 +147,9 @@ impl StreamCalls<'_> {
         if was_free(&name) && self.broker.agreed(&name).is_some() && self.broker.is_servers_stream(&name) {
             return Err(ChangeStreamError::Reserved);
         }
+        if self.broker.jetstream().stream(&name).is_some() {
+            return Err(ChangeStreamError::OfJetStream);
+        }
         let (name, partitions) = self.resolve_partitions(&name, &partitions)?;
         let (resume_all, at) = (Some(resume_all), self.node.replicas.clock.now());
         self.change(Command::PauseStream(metadata::PauseStream { name, partitions, resume_all, at })).await

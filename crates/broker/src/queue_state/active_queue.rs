@@ -261,6 +261,10 @@ impl QueueInner {
         for (stream_partition, WatchedReader { reader, .. }) in &self.readers {
             self.dispatcher.set_readable_end(*stream_partition, reader.replica.readable_end(self.isolation()));
         }
+        // The limits of a JetStream stream remove messages with each commit, which makes room below `open-max`.
+        if self.queue.is_jetstream_consumer() {
+            self.drop_removed();
+        }
     }
 
     /// Gives up the waiting messages that retention or a truncation has removed.

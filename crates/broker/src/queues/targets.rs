@@ -110,7 +110,9 @@ impl QueueCalls<'_> {
             "the queue reads it".to_owned()
         } else {
             let Some(target) = streams.get(name) else { return Ok(()) };
-            if target.settings.compact_enabled {
+            if target.jetstream.is_some() {
+                "it is a JetStream stream, so create one with `streams create`".to_owned()
+            } else if target.settings.compact_enabled {
                 "it is compacted, so one copy could replace another".to_owned()
             } else if target.settings.optimistic_concurrency_control {
                 "it has concurrency control".to_owned()

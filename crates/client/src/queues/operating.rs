@@ -409,8 +409,8 @@ impl Client {
 
 fn definition(v1::QueueDefinition { name, streams, settings: texts, owner }: v1::QueueDefinition) -> QueueDefinition {
     let mut settings = QueueSettings::default();
-    // A later release may have further settings.
-    texts.iter().for_each(|(name, text)| drop(settings.set(name, text)));
+    // A later release may have further settings. `api` comes first, because it decides which values the others take.
+    texts.get_key_value("api").into_iter().chain(&texts).for_each(|(name, text)| drop(settings.set(name, text)));
     QueueDefinition { name, streams, settings, owner }
 }
 

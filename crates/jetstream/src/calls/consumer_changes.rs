@@ -188,7 +188,18 @@ impl Calling {
             };
             let mut config = before.config.clone();
             config.pause_until = pause_until;
-            if self.replace(&stream, &before, &config).await?.is_some() {
+            let after = match &before.storage {
+                // This also ends the pause of `queues pause`.
+                Storage::Queue(queue) => {
+                    let mut texts = queue.texts().clone();
+                    texts.remove("paused");
+                    let mut resumed = Queue::clone(queue);
+                    resumed.set_texts(texts).map_err(invalid_consumer)?;
+                    self.put_queue(Some(Arc::clone(queue)), resumed, &config).await?
+                }
+                Storage::Memory(_) => self.replace(&stream, &before, &config).await?,
+            };
+            if after.is_some() {
                 let mut answer = json!({ "paused": false, "pause_until": Time::text_of(pause_until) });
                 add_pause(&mut answer, &config, self.now());
                 return Ok(answer);

@@ -142,7 +142,11 @@ impl Calling {
             }
             Storage::Memory(memory) => ConsumerState::without_acks(memory.position.lock().delivered),
         };
-        self.with_backlog(stream, consumer.info(state, clients)).await
+        let mut shown = self.with_backlog(stream, consumer.info(state, clients)).await?;
+        if consumer.is_paused_by_operator() {
+            shown["paused"] = true.into();
+        }
+        Ok(shown)
     }
 
     /// The description of a consumer, with the messages behind its position counted.

@@ -14,7 +14,7 @@ use super::{Calling, Stream};
 use crate::protocol::errors::{invalid_stream, stream_not_found};
 use crate::protocol::requests::PurgeRequest;
 use crate::protocol::stream_config::StreamConfig;
-use crate::questions::StoreStart;
+use crate::questions::{PlanPurge, StoreStart};
 use crate::refusals::refused;
 
 impl Calling {
@@ -112,15 +112,14 @@ impl Calling {
         if stream.config.deny_purge {
             return Err(ApiError::new(500, 10110, "stream purge not permitted"));
         }
-        let state = self.state_of(&stream).await?;
-        let start = request.new_start(Offset::new(state.last_seq));
-        let purged = start.get().saturating_sub(state.first_seq.saturating_sub(1)).min(state.messages);
+        let plan = self.ask_leader(stream.id(), &PlanPurge { stream: stream.id().get(), request }).await?;
+        let start = Offset::new(plan.start);
         if start > Offset::ZERO {
             let trim = TrimStream { name: name.to_owned(), partition: None, before: LogPosition::Offset(start) };
             let trimmed = self.caller.change(trim, |it| self.service.broker.admin().trim_stream(it)).await;
             trimmed.map_err(refused)?.map_err(|error| ApiError::of(&error))?;
         }
-        Ok(json!({ "success": true, "purged": purged }))
+        Ok(json!({ "success": true, "purged": plan.count }))
     }
 }
 

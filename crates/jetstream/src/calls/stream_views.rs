@@ -105,7 +105,7 @@ impl Calling {
     }
 
     #[boxed]
-    pub(super) async fn state_of(&self, stream: &Stream) -> Result<StreamState, ApiError> {
+    async fn state_of(&self, stream: &Stream) -> Result<StreamState, ApiError> {
         Ok(self.ask_leader(stream.id(), &AskState { stream: stream.id().get(), subjects: None }).await?.state)
     }
 

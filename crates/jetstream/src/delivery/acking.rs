@@ -85,12 +85,16 @@ impl Acks {
             }
         };
         let offset = subject.offset;
-        if batch.consumer.config.ack_policy == AckPolicy::All
-            && matches!(verdict, Verdict::Ack | Verdict::Reject { .. })
-        {
-            add_verdict(&mut batch.verdicts, &batch.consumer, Offset::ZERO..offset, Verdict::Ack);
+        let covers_earlier = batch.consumer.config.ack_policy == AckPolicy::All;
+        match verdict {
+            Verdict::Ack if covers_earlier => batch.ack_before(offset.next(), subject),
+            _ => {
+                if covers_earlier && matches!(verdict, Verdict::Reject { .. }) {
+                    batch.ack_before(offset, subject);
+                }
+                add_verdict(&mut batch.verdicts, &batch.consumer, offset..offset.next(), verdict);
+            }
         }
-        add_verdict(&mut batch.verdicts, &batch.consumer, offset..offset.next(), verdict);
         if inbox.is_some() || advisory.is_some() {
             let verdict = batch.verdicts.len() - 1;
             batch.sequels.push(Sequel { verdict, offset, inbox: inbox.map(Box::from), advisory });
@@ -138,12 +142,27 @@ impl Acks {
 }
 
 impl Batch {
+    /// Acks all messages before `end` that a client has got.
+    fn ack_before(&mut self, end: Offset, named: &AckSubject<'_>) {
+        let earlier = self.verdicts.last_mut().filter(|last| last.serial != 0);
+        match earlier {
+            Some(earlier) => earlier.offsets.end = earlier.offsets.end.max(end),
+            None => self.verdicts.push(Settlement {
+                stream_partition: self.consumer.partition(),
+                offsets: Offset::ZERO..end,
+                serial: named.consumer_seq.max(1),
+                verdict: Verdict::Ack,
+            }),
+        }
+    }
+
     async fn carry_out(self, service: Arc<Service>, _permit: tokio::sync::OwnedSemaphorePermit) {
         let results = settle(&service, &self.request, &self.verdicts).await;
         let mut announced = Vec::new();
         for Sequel { verdict, offset, inbox, advisory } in self.sequels {
-            let counts =
-                |result: &RangeResult| !result.is_in_doubt && !result.expired.iter().any(|it| it.contains(&offset));
+            let covers_earlier = self.verdicts[verdict].serial != 0;
+            let is_hit = |expired: &Range<Offset>| expired.start <= offset && (covers_earlier || offset < expired.end);
+            let counts = |result: &RangeResult| !result.is_in_doubt && !result.expired.iter().any(is_hit);
             // Without a confirmation, the client knows that the message may come again.
             if results.get(verdict).is_some_and(counts) {
                 if let Some(subject) = &inbox {

@@ -81,6 +81,9 @@ pub(crate) struct StreamState {
     last_ts: String,
     #[serde(default, skip_serializing_if = "is_default")]
     num_subjects: usize,
+    /// The sequences between the first and the last one that have no message.
+    #[serde(default, skip_serializing_if = "is_default")]
+    num_deleted: u64,
     /// The number of messages for each subject that was asked for.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) subjects: BTreeMap<String, u64>,
@@ -101,6 +104,7 @@ impl StreamState {
             last_seq,
             last_ts: Time::text_of(index.last_time().map(Time)),
             num_subjects: index.subject_count(),
+            num_deleted: index.first().map_or(0, |(first, _)| index.end().since(first).saturating_sub(index.count())),
             subjects: BTreeMap::new(),
             consumer_count: 0,
         }

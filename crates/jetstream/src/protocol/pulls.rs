@@ -134,11 +134,8 @@ impl Pull {
 
     /// What to do when the consumer has no message to deliver.
     pub(crate) fn on_drained(&self) -> PullStep {
-        match (self.no_wait, self.expires_at) {
-            (true, None) => PullStep::End(Some(Status::new(404, "No Messages"))),
-            (true, Some(_)) if self.has_messages => PullStep::End(Some(self.last_status(408, "Request Timeout"))),
-            _ => PullStep::Wait,
-        }
+        let waits = !self.no_wait || self.expires_at.is_some() && !self.has_messages;
+        if waits { PullStep::Wait } else { PullStep::End(Some(Status::new(404, "No Messages"))) }
     }
 
     /// What to do when the leader of the consumer does not answer.

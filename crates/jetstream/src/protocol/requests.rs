@@ -1,8 +1,9 @@
 //! The requests that have no configuration.
 
 use liftbridge_nats::ApiError;
+use liftbridge_subject_index::{NotLoaded, SubjectIndex};
 use liftbridge_types::{Offset, Subject};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::json::{self, Time, Unsupported};
 use super::stream_config::reachable_subject;
@@ -31,7 +32,7 @@ pub(crate) struct ListRequest {
 pub(crate) struct InfoRequest {
     pub(crate) offset: usize,
     pub(crate) subjects_filter: String,
-    /// Asks for the gaps between the first and the last message. A stream has none.
+    /// Asks for the sequences of deleted messages. No message is deleted between the first and the last one.
     #[serde(rename = "deleted_details")]
     _deleted_details: bool,
 }
@@ -44,7 +45,7 @@ pub(crate) struct PauseRequest {
 }
 
 /// Removes the oldest messages of a stream.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct PurgeRequest {
     seq: u64,
@@ -66,11 +67,12 @@ impl PurgeRequest {
         Ok(request)
     }
 
-    /// The first offset that stays in a stream with this end.
-    pub(crate) fn new_start(&self, end: Offset) -> Offset {
+    /// The first offset that stays.
+    pub(crate) fn new_start(&self, index: &SubjectIndex) -> Result<Offset, NotLoaded> {
         match self.seq.checked_sub(1) {
-            Some(offset) => Offset::new(offset).min(end),
-            None => Offset::new(end.get().saturating_sub(self.keep)),
+            Some(offset) => Ok(Offset::new(offset).min(index.end())),
+            None if self.keep == 0 => Ok(index.end()),
+            None => index.start_of_last(self.keep),
         }
     }
 }

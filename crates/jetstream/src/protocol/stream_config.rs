@@ -135,7 +135,13 @@ impl StreamConfig {
 
     /// The configuration in the settings of a stream. `None` if those have none that this release can read.
     pub(crate) fn stored_in(settings: &SettingOverrides) -> Option<Self> {
-        serde_json::from_str(&settings.topic_configs.get::<String>(JetStreamSettings::CONFIG)?).ok()
+        let configs = &settings.topic_configs;
+        let mut config: Self = serde_json::from_str(&configs.get::<String>(JetStreamSettings::CONFIG)?).ok()?;
+        // A restore may have lifted this limit.
+        if JetStreamSettings::of(configs)?.age_max.is_none() {
+            config.max_age = 0;
+        }
+        Some(config)
     }
 
     fn with_defaults(mut self) -> Self {

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::{Answered, Question};
 use crate::protocol::answers::{Page, StreamState};
 use crate::protocol::filter::Filter;
+use crate::protocol::requests::PurgeRequest;
 use crate::service::Service;
 
 /// A search through at most this many messages or subjects needs no job of the compute pool.
@@ -64,6 +65,7 @@ questions! {
     AskState as "state";
     Find as "find";
     CountBacklog as "backlog";
+    PlanPurge as "purge";
 }
 
 /// Asks for the state of a stream.
@@ -197,6 +199,33 @@ impl IndexSearch for CountBacklog {
             None => count_in(from, end)?,
         };
         Ok(Backlog { offsets: from..end, count })
+    }
+}
+
+/// Asks what a purge would remove.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct PlanPurge {
+    pub(crate) stream: u64,
+    pub(crate) request: PurgeRequest,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct PurgePlan {
+    /// The first offset that stays.
+    pub(crate) start: u64,
+    pub(crate) count: u64,
+}
+
+impl IndexSearch for PlanPurge {
+    type Found = PurgePlan;
+
+    fn size(&self, index: &SubjectIndex) -> u64 {
+        index.count()
+    }
+
+    fn run(&self, index: &SubjectIndex) -> Result<PurgePlan, NotLoaded> {
+        let start = self.request.new_start(index)?;
+        Ok(PurgePlan { start: start.get(), count: index.count_in(&Filter::default(), &(Offset::ZERO..start))? })
     }
 }
 

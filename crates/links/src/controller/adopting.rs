@@ -234,7 +234,7 @@ impl Links {
             return Err(LinkRefusal::NotMergeable.because("it is a mirror here, or has concurrency control"));
         }
         if liftbridge_types::JetStreamSettings::are_in(&applied.topic_configs) {
-            return Err(LinkRefusal::NotMergeable.because("it is a JetStream stream here"));
+            return Err(LinkRefusal::NotMergeable.because("a JetStream stream can be mirrored, but not merged"));
         }
         if theirs.encryption == Some(true) && !applied.encryption && !matched.options.is_unencrypted {
             return Err(LinkRefusal::NeedsEncryption

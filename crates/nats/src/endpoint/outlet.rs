@@ -36,7 +36,9 @@ impl Outlet {
     /// group. As in nats-server, a subscription with a wildcard only looks on.
     pub fn of_push(&mut self, subject: &str, group: Option<&str>, is_welcome: impl Fn(&Caller) -> bool) -> Receivers {
         let mut receivers = self.receivers(subject, group, is_welcome);
-        receivers.keep(|subscription| group.is_some() || *subscription.subject == *subject);
+        if group.is_none() {
+            receivers.keep(|subscription| subscription.queue.is_none() && *subscription.subject == *subject);
+        }
         receivers
     }
 

@@ -159,7 +159,8 @@ fn start_offset(
                 if reverse {
                     last_of(&found)
                 } else {
-                    found.start
+                    // The limits of a JetStream stream hide messages that the files still have.
+                    found.start.max(bounds.log_start)
                 }
             }
             Ok(None) => bounds.log_end,

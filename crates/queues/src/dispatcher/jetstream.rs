@@ -2,6 +2,7 @@
 //!
 //! - A verdict has no ticket, so it counts for whichever attempt is the present one.
 //! - The serial of a delivery is the consumer sequence of its first message.
+//! - An ack with the serial 0 names each of its messages. One with a consumer sequence is an ack of all earlier ones.
 //! - No message becomes a suspect, and an expired lock always uses up its attempt.
 //! - The end of a message's last attempt is announced, because applications build on that advisory.
 
@@ -33,10 +34,11 @@ impl Dispatcher {
     pub(super) fn settle_without_ticket(&mut self, settlement: &Settlement) -> AppliedSettlement {
         let Settlement { stream_partition, offsets, verdict, .. } = settlement;
         let needs_lock = matches!(verdict, Verdict::Extend | Verdict::Release);
+        let is_named = settlement.serial == 0;
         let takes_verdict = |pending: &PendingRange| match pending.phase {
             Phase::InFlight { .. } => true,
             // An ack of all earlier messages must not finish one that no client has got.
-            Phase::Available | Phase::Waiting { .. } => !needs_lock && pending.tries > 0,
+            Phase::Available | Phase::Waiting { .. } => !needs_lock && (is_named || pending.tries > 0),
             Phase::DeadLettering { .. } => false,
         };
         let mut count = 0;

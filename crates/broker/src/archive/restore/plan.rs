@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use liftbridge_metadata_raft::{ArchiveLocation, Catalogue, CataloguedStream};
 use liftbridge_tiered_storage::{Archives, Folder};
+use liftbridge_types::JetStreamSettings;
 use liftbridge_types::{
     ArchiveId, ArchivePointer, SchemaSettings, SettingOverrides, StreamName, Subject, Timestamp, TopicConfigs,
     matches_name,
@@ -191,6 +192,13 @@ impl Plan {
             let name = rename.replace('%', old_name.as_str());
             definition.name = StreamName::new(&name).map_err(|error| Refused(format!("--as: {error}")))?;
             SchemaSettings::keep_subjects(&mut definition.overrides.topic_configs, old_name.as_str());
+            // No two JetStream streams may have the same subjects.
+            let configs = &mut definition.overrides.topic_configs;
+            if JetStreamSettings::are_in(configs) {
+                let ordinary = configs.iter().filter(|(name, _)| !name.starts_with(JetStreamSettings::CONFIG));
+                *configs = ordinary.map(|(name, text)| (name.to_owned(), text.to_owned())).collect();
+                self.notes.push(format!("`{name}` is an ordinary stream, so JetStream's API does not show it"));
+            }
             // On the old subject it would get a copy of every new message of the old stream.
             match Subject::new(&name) {
                 Ok(subject) => (definition.subject, definition.group) = (subject, None),

@@ -77,7 +77,11 @@ impl QueueCalls<'_> {
         self.check_level()?;
         self.make_store().await?;
         let renamed = |name: &StreamName| streams.get(name.as_str()).map(|(it, _)| it.stream.definition.name.clone());
-        if old.settings().reports && old.streams.keys().any(|name| renamed(name).is_some_and(|new| new != *name)) {
+        let has_renamed_stream = old.streams.keys().any(|name| renamed(name).is_some_and(|new| new != *name));
+        if old.is_jetstream_consumer() && has_renamed_stream {
+            return Err(QueueError::Invalid("it is a JetStream consumer, and its stream has another name".to_owned()));
+        }
+        if old.settings().reports && has_renamed_stream {
             return Err(QueueError::Invalid("its reports name the streams by their old names".to_owned()));
         }
 

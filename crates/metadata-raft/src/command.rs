@@ -7,6 +7,7 @@ mod archive;
 mod balancing;
 mod groups;
 mod housekeeping;
+mod jetstream;
 mod kafka;
 mod links;
 mod network;
@@ -35,6 +36,7 @@ pub use archive::{
 pub use balancing::{BALANCING_LEVEL, MoveSelection, PartitionChange, SetBalancing, SetDisk};
 pub use groups::{GROUP_SIZE_MAX, JoinGroup, LeaveGroup, ReportCoordinator};
 pub use housekeeping::{DeclareSettings, HOUSEKEEPING_LEVEL, TombstonesUpdate};
+pub use jetstream::JETSTREAM_LEVEL;
 pub use kafka::{AddPartitions, AdvertiseKafka, KAFKA_LEVEL};
 pub use links::{ChangeLinked, FAILOVER_LEVEL, LINK_VERSIONS_LEVEL, LINKS_LEVEL, LinkCommand, LinkVersion};
 pub use network::{NETWORK_LEVEL, ReportUnreachable};
@@ -69,9 +71,6 @@ pub const SUBJECT_SETTINGS_LEVEL: u32 = 19;
 
 /// The feature level from which a cluster may have a registry of schemas, and streams that are checked.
 pub const SCHEMAS_LEVEL: u32 = 14;
-
-/// The feature level from which JetStream's API creates streams and consumers.
-pub const JETSTREAM_LEVEL: u32 = 27;
 
 /// The most queues of a cluster.
 pub const QUEUES_MAX: u32 = 10_000;

@@ -175,5 +175,12 @@ impl PartitionTesting for Arc<Partition> {
 /// The terms of a partition of a stream with these settings.
 pub(crate) fn terms(settings: &StreamSettings, message_bytes_max: usize) -> crate::write::Terms<'static> {
     let policy = crate::StreamPolicy::new(settings, message_bytes_max);
-    crate::write::Terms { policy, batch_messages_max: 1, compares_ids: true, now: Duration::ZERO, tracer: None }
+    crate::write::Terms {
+        policy,
+        jetstream: None,
+        batch_messages_max: 1,
+        compares_ids: true,
+        now: Duration::ZERO,
+        tracer: None,
+    }
 }

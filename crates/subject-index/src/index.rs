@@ -262,8 +262,8 @@ impl SubjectIndex {
         Ok(None)
     }
 
-    /// Where the last `count` visible messages begin. A failover of a mirror leaves a gap in the offsets, so that is not
-    /// always so far before the end.
+    /// Where the last `count` visible messages begin. A failover of a mirror leaves a gap in the offsets, so that is
+    /// not always so far before the end.
     ///
     /// # Errors
     /// When the block there has no entries.

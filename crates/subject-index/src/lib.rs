@@ -1,10 +1,10 @@
 //! The subject index of a JetStream stream. It counts the visible messages, finds them by subject, and decides which
 //! of them the stream's limits hide. It is derived from the log, and does no I/O.
 //!
-//! A stream has far more messages than subjects. So the index divides the log into *blocks* of some thousand messages, and
-//! keeps only a count for each subject in a block. A few blocks also have their *entries*, one for each message: the
-//! newest block, and those that were needed lately. A question that needs other entries fails with [`NotLoaded`]. The
-//! caller then reads those messages, gives them to [`SubjectIndex::load`], and asks again.
+//! A stream has far more messages than subjects. So the index divides the log into *blocks* of some thousand messages,
+//! and keeps only a count for each subject in a block. A few blocks also have their *entries*, one for each message:
+//! the newest block, and those that were needed lately. A question that needs other entries fails with [`NotLoaded`].
+//! The caller then reads those messages, gives them to [`SubjectIndex::load`], and asks again.
 
 mod block;
 mod filter;

@@ -303,7 +303,11 @@ impl LedPartition {
     #[boxed]
     pub async fn find_by_time(&self, goal: TimeGoal) -> Result<Option<TimedOffset>, ReadFailure> {
         self.resume().await?;
-        Ok(self.replica.find_by_client_time(goal).await?.filter(|found| found.offset < self.readable_end()))
+        let found = self.replica.find_by_client_time(goal).await?;
+        // The limits of a JetStream stream hide messages that the files still have.
+        let visible =
+            |found: TimedOffset| TimedOffset { offset: found.offset.max(self.replica.status().log_start), ..found };
+        Ok(found.map(visible).filter(|found| found.offset < self.readable_end()))
     }
 
     /// See [`Partition::end_of_epoch`].

@@ -32,8 +32,8 @@ impl Outlet {
         Self { dispatcher }
     }
 
-    /// The welcome subscribers of the deliver subject of a push consumer. With a `group`, only the members of that queue
-    /// group. As in nats-server, a subscription with a wildcard only looks on.
+    /// The welcome subscribers of the deliver subject of a push consumer. With a `group`, only the members of that
+    /// queue group. As in nats-server, a subscription with a wildcard only looks on.
     pub fn of_push(&mut self, subject: &str, group: Option<&str>, is_welcome: impl Fn(&Caller) -> bool) -> Receivers {
         let mut receivers = self.receivers(subject, group, is_welcome);
         if group.is_none() {

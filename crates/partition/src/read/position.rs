@@ -159,8 +159,7 @@ fn start_offset(
                 if reverse {
                     last_of(&found)
                 } else {
-                    // The limits of a JetStream stream hide messages that the files still have.
-                    found.start.max(bounds.log_start)
+                    found.start
                 }
             }
             Ok(None) => bounds.log_end,

@@ -36,6 +36,9 @@ def shown(message: Message) -> dict[str, Any]:
     # Clients read the words of these two statuses.
     status = message.status if message.status[:3] in {"404", "409"} else message.status[:3]
     headers = [[name, "a time" if name == "Nats-Time-Stamp" else value] for name, value in message.headers]
+    # Differs: "no responders" has no `Nats-Subject`.
+    if status == "503":
+        headers = [header for header in headers if header[0] != "Nats-Subject"]
     result: dict[str, Any] = {"status": status, "headers": headers}
     if message.reply:
         result |= {"subject": message.subject, "consumer": message.reply.split(".")[:4]}

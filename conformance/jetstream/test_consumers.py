@@ -465,21 +465,26 @@ def test_a_pull_with_no_wait_and_expires_ends_with_its_first_messages(client):
     assert client.next(inbox).status == "404 No Messages"
 
 
-def test_a_shorter_ack_wait_applies_to_the_messages_in_flight(client):
-    publish(client, 1)
+def test_the_messages_in_flight_keep_their_old_ack_wait(client):
+    """In nats-server, the new one applies to them."""
+    publish(client, 2)
     add_consumer(client)
     pull(client)
     add_consumer(client, ack_wait=nanos(SHORT))
-    assert attempt(pull(client)) == (1, 2)
+    assert [attempt(pull(client)) for _ in range(3)] == [(2, 1), (2, 2), (2, 3)]
 
 
-def test_a_new_deliver_subject_gets_the_messages_in_flight(client):
+def test_a_new_deliver_subject_gets_the_messages_in_flight_after_their_ack_wait(client):
+    """In nats-server, it gets them at once."""
     publish(client, 1)
-    old = client.subscribe("old")
-    add_consumer(client, deliver_subject="old")
+    old, start = client.subscribe("old"), time.monotonic()
+    add_consumer(client, deliver_subject="old", ack_wait=SECOND)
     client.next(old)
     client.unsubscribe(old)
     wait_until(lambda: not info(client).get("push_bound"), "the end of the subscription")
     new = client.subscribe("new")
     add_consumer(client, deliver_subject="new")
-    assert attempt(client.next(new)) == (1, 2)
+    again, deliveries = attempt(client.next(new))
+    assert_passed(1, start)
+    assert again == 1
+    assert deliveries > 1

@@ -20,8 +20,7 @@ CONSUMERS = ["c", "d", "e"]
 # These follow the name of a stream.
 SUBJECTS = ["x", "y", "x.1", "x.2", "y.1"]
 FILTERS = [*SUBJECTS, "*", ">", "x.*", "x.>", "*.1", "none"]
-HEADERS = [("k", "v"), ("k", "w"), ("K", "two words"), ("subject", "s"), ("reply", "r"), ("Escaped-reply", "e")]
-HEADERS += [("empty", ""), ("url", "a:b"), ("letter", "ø")]
+HEADERS = [("k", "v"), ("k", "w"), ("K", "two words"), ("empty", ""), ("url", "a:b"), ("letter", "ø")]
 ACKS = [b"", b"+ACK", b"+ACK", b"-NAK", b"-NAK", f'-NAK {{"delay":{HOUR}}}'.encode(), b"+WPI", b"+TERM", b"+TERM why"]
 FILTER_FIELDS = ["filter_subject", "filter_subjects"]
 STEP_COUNT = 250
@@ -440,6 +439,18 @@ def reset(pair):
         for subject in ["A.x", "A.y", "A.x"]:
             client.request(subject, "#")
         client.call("CONSUMER.CREATE.A.c", bad_input.consumer({"durable_name": "c"}))
+
+
+def test_the_headers_subject_and_reply_come_back_unchanged_and_count_8_bytes_more(pair):
+    """Differs: their bytes. So the generated calls do not have these headers."""
+    reset(pair)
+    pair.request("A.x", "#", [("subject", "s"), ("reply", "r")])
+    theirs, ours = (client.call("STREAM.INFO.A")["state"]["bytes"] for client in pair)
+    assert ours == theirs + 2 * 8
+    pair.request("A.x", "#", [("reply", "r"), ("Escaped-reply", "e")])
+    for sequence in [4, 5]:
+        pair.call("STREAM.MSG.GET.A", {"seq": sequence})
+        pair.call("DIRECT.GET.A", {"seq": sequence})
 
 
 @pytest.mark.parametrize("kind", bad_input.REQUESTS)

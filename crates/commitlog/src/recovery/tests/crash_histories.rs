@@ -146,7 +146,7 @@ fn trim_modelled(log: &mut CommitLog, model: &mut Model, amount: u8) {
 fn clean_modelled(log: &mut CommitLog, model: &mut Model) {
     if log.clean(Timestamp::EPOCH, Offset::new(model.durable_end)).is_err() {
         // The next opening may remove the segments that this call announced before it failed.
-        model.log_start = model.durable_end;
+        model.log_start = model.log_start.max(model.durable_end);
     }
     model.log_start = model.log_start.max(log.log_start().get());
     let _ = log.remove_released();

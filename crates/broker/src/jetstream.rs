@@ -141,18 +141,22 @@ impl JetStreamCalls<'_> {
         let mut deadline = Instant::now() + INDEX_TIMEOUT;
         let too_late = |_| JetStreamUnavailable::because("the index of its subjects is being rebuilt");
         loop {
-            let replica = timeout_at(deadline, self.refreshed_replica(stream)).await.map_err(too_late)??;
+            let replica = timeout_at(deadline, self.leading_replica(stream)).await.map_err(too_late)??;
+            let end = timeout_at(deadline, replica.refresh_index()).await.map_err(too_late)?;
+            let end = end.map_err(JetStreamUnavailable::because)?;
             let question = Arc::clone(&question);
+            // Another task may have begun the index anew since.
+            let question = move |index: &SubjectIndex| (index.end() >= end).then(|| question(index));
             let began = Instant::now();
             let answer = match effort {
-                IndexEffort::Small => replica.with_index(&*question).await,
-                IndexEffort::Large => match replica.search_index(move |index| question(index)).await {
+                IndexEffort::Small => replica.with_index(question).await,
+                IndexEffort::Large => match replica.search_index(question).await {
                     Some(job) => self.node.compute.run(owner, job).await,
                     None => None,
                 },
             };
             deadline += began.elapsed();
-            match answer {
+            match answer.flatten() {
                 Some(Ok(answer)) => return Ok(answer),
                 Some(Err(lack)) => {
                     let loaded = timeout_at(deadline, replica.load_into_index(lack)).await.map_err(too_late)?;
@@ -165,7 +169,7 @@ impl JetStreamCalls<'_> {
     }
 
     #[boxed]
-    async fn refreshed_replica(self, stream: StreamId) -> Result<Arc<Partition>, JetStreamUnavailable> {
+    async fn leading_replica(self, stream: StreamId) -> Result<Arc<Partition>, JetStreamUnavailable> {
         let no_leader = || JetStreamUnavailable::because("its leader is changing");
         let stream = self.node.replicas.streams.get_by_id(stream).ok_or_else(no_leader)?;
         let partition = stream.partitions.first().ok_or_else(no_leader)?;
@@ -183,7 +187,6 @@ impl JetStreamCalls<'_> {
             }
             changed.await;
         }
-        replica.refresh_index().await.map_err(JetStreamUnavailable::because)?;
         Ok(Arc::clone(replica))
     }
 

@@ -1,6 +1,6 @@
 //! The consumers as this server knows them: the cluster's queues, and those in its own memory.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -140,6 +140,8 @@ pub(crate) struct Consumers {
     /// The queues whose configurations have been read, by their ids.
     parsed: Mutex<HashMap<u64, Arc<Consumer>>>,
     waiting_pulls: Arc<Mutex<HashMap<ConsumerId, u64>>>,
+    /// The ids of the queues whose leaders may count messages as delivered that have not reached a client here.
+    pub(crate) with_lost_messages: Mutex<HashSet<u64>>,
 }
 
 impl Consumers {
@@ -152,6 +154,7 @@ impl Consumers {
             added: watch::Sender::new(()),
             parsed: Mutex::default(),
             waiting_pulls: Arc::default(),
+            with_lost_messages: Mutex::default(),
         }
     }
 
@@ -199,6 +202,7 @@ impl Consumers {
         let queues = self.broker.queues().consumers("$JS/");
         let all = HashMap::<_, _>::from_iter(queues.iter().filter_map(|it| Some((it.id, self.of_queue(it)?))));
         self.parsed.lock().retain(|id, _| all.contains_key(id));
+        self.with_lost_messages.lock().retain(|id| all.contains_key(id));
         for orphan in self.in_memory().iter().filter(|consumer| !self.has_stream(consumer)) {
             self.remove_from_memory(orphan);
         }

@@ -50,12 +50,17 @@ impl PartitionContext {
     /// Begins or goes on to index the subjects, if these are the settings of a JetStream stream.
     pub(crate) fn index_under(&self, settings: &StreamSettings) {
         let configs = &settings.topic_configs;
-        if let Some(settings) = JetStreamSettings::of(configs) {
-            self.indexing.get_or_init(|| Box::new(Indexing::new(settings.clone()))).set_settings(
-                settings,
-                configs,
-                &self.published_state,
-            );
+        if let Some(mut settings) = JetStreamSettings::of(configs) {
+            // A mirror learns late that its source has raised a limit, and its readers would skip what it had hidden.
+            // So it loses only what its source truncates, and what retention removes.
+            if configs.has_inflow() {
+                settings.messages_max = None;
+                settings.bytes_max = None;
+                settings.age_max = None;
+            }
+            self.indexing
+                .get_or_init(|| Box::new(Indexing::new(settings.clone())))
+                .set_settings(settings, &self.published_state);
         }
     }
 

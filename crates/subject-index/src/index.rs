@@ -288,6 +288,11 @@ impl SubjectIndex {
         self.subjects.matching(filter).iter().map(|state| state.last).max()
     }
 
+    /// The last damaged message, if it comes after this one. It may be the last message of any subject.
+    pub fn damage_after(&self, offset: Option<Offset>) -> Option<Offset> {
+        self.damaged().filter_map(|offsets| offsets.end.previous()).max().filter(|last| Some(*last) > offset)
+    }
+
     /// Whether a visible message has this subject.
     pub fn has_subject(&self, subject: &str) -> bool {
         self.subjects.id_of(subject).is_some()

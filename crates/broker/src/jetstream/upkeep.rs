@@ -66,7 +66,8 @@ fn refresh(broker: &Broker, stream: StreamId) {
 fn maybe_trim(broker: &Broker, stream: StreamId, trimmed_bytes: &mut u64) {
     let Some(replica) = broker.node.replicas.streams.replica(stream, Default::default()) else { return };
     // A long search of one stream must not hold up the others.
-    let Some(hidden_bytes) = replica.with_index(SubjectIndex::hidden_bytes).now_or_never().flatten() else { return };
+    let looking = tokio::task::unconstrained(replica.with_index(SubjectIndex::hidden_bytes));
+    let Some(hidden_bytes) = looking.now_or_never().flatten() else { return };
     let tidied = Arc::clone(&replica);
     tokio::spawn(async move { tidied.tidy_index().await });
     // An index that was rebuilt counts from 0 again.

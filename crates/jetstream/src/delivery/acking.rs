@@ -144,9 +144,11 @@ impl Acks {
 impl Batch {
     /// Acks all messages before `end` that a client has got.
     fn ack_before(&mut self, end: Offset, named: &AckSubject<'_>) {
-        let earlier = self.verdicts.last_mut().filter(|last| last.serial != 0);
+        // The leader says only of the last message whether its ack has counted, and a confirmation needs that.
+        let is_awaited = self.sequels.last().is_some_and(|sequel| sequel.verdict + 1 == self.verdicts.len());
+        let earlier = self.verdicts.last_mut().filter(|last| last.serial != 0 && !is_awaited && end > last.offsets.end);
         match earlier {
-            Some(earlier) => earlier.offsets.end = earlier.offsets.end.max(end),
+            Some(earlier) => earlier.offsets.end = end,
             None => self.verdicts.push(Settlement {
                 stream_partition: self.consumer.partition(),
                 offsets: Offset::ZERO..end,
@@ -160,9 +162,8 @@ impl Batch {
         let results = settle(&service, &self.request, &self.verdicts).await;
         let mut announced = Vec::new();
         for Sequel { verdict, offset, inbox, advisory } in self.sequels {
-            let covers_earlier = self.verdicts[verdict].serial != 0;
-            let is_hit = |expired: &Range<Offset>| expired.start <= offset && (covers_earlier || offset < expired.end);
-            let counts = |result: &RangeResult| !result.is_in_doubt && !result.expired.iter().any(is_hit);
+            let counts =
+                |result: &RangeResult| !result.is_in_doubt && !result.expired.iter().any(|it| it.contains(&offset));
             // Without a confirmation, the client knows that the message may come again.
             if results.get(verdict).is_some_and(counts) {
                 if let Some(subject) = &inbox {

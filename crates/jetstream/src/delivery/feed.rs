@@ -39,10 +39,8 @@ pub(super) struct Feed {
     /// The last count of the messages that are not delivered.
     backlog: Option<Backlog>,
     pub(super) supply: Supply,
-    /// Tells whether the last messages that were not sent are certainly given back.
-    released: Option<oneshot::Receiver<bool>>,
-    /// Whether the leader may count messages as delivered that have not got here.
-    has_lost_messages: bool,
+    /// Closed when the leader has answered for the last messages that were given back.
+    released: Option<oneshot::Receiver<()>>,
     /// Until then the backlog is estimated, because the index has not answered.
     estimates_until: Option<Instant>,
 }
@@ -111,15 +109,7 @@ fn unavailable(reason: impl ToString) -> TakeError {
 
 impl Feed {
     pub(super) fn new(service: Arc<Service>, consumer: Arc<Consumer>) -> Self {
-        Self {
-            service,
-            consumer,
-            backlog: None,
-            supply: Supply::Likely,
-            released: None,
-            has_lost_messages: false,
-            estimates_until: None,
-        }
+        Self { service, consumer, backlog: None, supply: Supply::Likely, released: None, estimates_until: None }
     }
 
     /// Goes on with the newest version of the consumer. Returns whether that still exists.
@@ -236,14 +226,16 @@ impl Feed {
         self.give_back_lost(&request).await?;
         let broker = self.service.broker.clone();
         let queues = broker.queues();
-        self.has_lost_messages = true;
-        for delivery in queues.take_for_consumer(&request, limits(count), Duration::ZERO).await.map_err(unavailable)? {
+        let deliveries = queues.take_for_consumer(&request, limits(count), Duration::ZERO).await;
+        if deliveries.is_err() {
+            self.service.consumers.with_lost_messages.lock().insert(queue.id);
+        }
+        for delivery in deliveries.map_err(unavailable)? {
             for (record, consumer_seq) in delivery.batch.records().zip(delivery.serial..) {
                 let record = record.map_err(unavailable)?;
                 taken.messages.push(Outgoing { record, deliveries: delivery.tries, consumer_seq, pending: 0 });
             }
         }
-        self.has_lost_messages = false;
         if taken.messages.is_empty() {
             return Ok(Supply::Drained);
         }
@@ -255,10 +247,14 @@ impl Feed {
                 progress.map_err(unavailable)?.head.next_offset
             }
         };
+        let is_short = (taken.messages.len() as u64) < count;
+        // Clients that read until nothing is pending need the exact count for the last message.
+        if is_short {
+            self.estimates_until = None;
+        }
         let backlog = self.count_or_estimate(caller, from).await?;
         taken.set_pending(backlog);
         let has_repetitions = taken.messages.iter().any(|message| message.deliveries > 1);
-        let is_short = (taken.messages.len() as u64) < count;
         Ok(if is_short && backlog == 0 && !has_repetitions { Supply::Drained } else { Supply::Likely })
     }
 
@@ -310,14 +306,17 @@ impl Feed {
     /// that wait for their acks come again first. With any other policy, the lost ones come after their `ack_wait`.
     async fn give_back_lost(&mut self, request: &Authorized<UseQueue>) -> Result<(), TakeError> {
         if let Some(released) = self.released.take() {
-            self.has_lost_messages |= released.await != Ok(true);
+            let _ = released.await;
         }
-        if self.has_lost_messages && self.consumer.config.ack_policy == AckPolicy::All {
+        let with_lost_messages = &self.service.consumers.with_lost_messages;
+        let id = request.request().0.id;
+        if self.consumer.config.ack_policy == AckPolicy::All && with_lost_messages.lock().contains(&id) {
             let mut verdicts = Vec::new();
             add_verdict(&mut verdicts, &self.consumer, Offset::ZERO..Offset::MAX, Verdict::Release);
             if settle(&self.service, request, &verdicts).await.iter().any(|result| result.is_in_doubt) {
                 return Err(unavailable("its leader has not taken back the lost messages"));
             }
+            with_lost_messages.lock().remove(&id);
         }
         Ok(())
     }
@@ -378,12 +377,16 @@ impl Feed {
         if !verdicts.is_empty() {
             let service = Arc::clone(&self.service);
             let request = Authorized::internal(UseQueue(Arc::clone(queue)));
-            let (tell, released) = oneshot::channel();
-            if !unsent.is_empty() {
+            let (unanswered, released) = oneshot::channel();
+            let gives_back = !unsent.is_empty();
+            if gives_back {
                 self.released = Some(released);
             }
             self.service.begin(async move {
-                let _ = tell.send(settle(&service, &request, &verdicts).await.iter().all(|it| !it.is_in_doubt));
+                if settle(&service, &request, &verdicts).await.iter().any(|it| it.is_in_doubt) && gives_back {
+                    service.consumers.with_lost_messages.lock().insert(request.request().0.id);
+                }
+                drop(unanswered);
             });
         }
     }

@@ -144,7 +144,10 @@ impl IndexSearch for Find {
     fn run(&self, index: &SubjectIndex) -> Result<Found, NotLoaded> {
         let offset = match self.search {
             Search::FirstFrom(offset) => index.first_from(&self.filter, Offset::new(offset))?,
-            Search::Last => index.last_of(&self.filter),
+            Search::Last => {
+                let last = index.last_of(&self.filter);
+                index.damage_after(last).or(last)
+            }
         };
         Ok(Found { offset: offset.map(Offset::get), start: index.start().get(), end: index.end().get() })
     }

@@ -36,7 +36,10 @@ pub enum TransactionError {
     NotAdded,
     #[error("the producer has an open transaction: end it first")]
     StillOpen,
-    #[error("mirrors, JetStream streams, streams with concurrency control and the servers' own take no transactions")]
+    #[error(
+        "mirrors, streams with concurrency control and the servers' own streams take no transactions, and neither do \
+         JetStream streams"
+    )]
     Unsupported,
     #[error("the transaction has too many partitions: commit it, and go on in the next one")]
     TooManyPartitions,

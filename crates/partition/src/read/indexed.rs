@@ -14,21 +14,22 @@ use crate::state::indexing::{Indexing, Lack, READ_BYTES};
 
 impl Partition {
     /// Returns when the index has all messages that were committed before the call, and hides those beyond the stream's
-    /// limits. After a start, that means reading the whole log. Cancel safe: the next call goes on.
+    /// limits. After a start, that means reading the whole log. Cancel safe: the next call goes on. The result is the
+    /// offset that the index has reached.
     ///
     /// # Errors
     /// When the log cannot be read, or the stream is no JetStream stream.
-    pub async fn refresh_index(self: &Arc<Self>) -> Result<(), ReadFailure> {
+    pub async fn refresh_index(self: &Arc<Self>) -> Result<Offset, ReadFailure> {
         let indexing = self.indexing()?;
         let goal = readable_end(&self.readable()?.0);
         if self.next_lack_in_turn(indexing, goal).await?.is_none() {
-            return Ok(());
+            return Ok(goal);
         }
         let _reading = indexing.reading.lock().await;
         while let Some(lack) = self.next_lack_in_turn(indexing, goal).await? {
             self.supply(indexing, &lack).await?;
         }
-        Ok(())
+        Ok(goal)
     }
 
     /// Whether [`Self::refresh_index`] would have to read, and no caller does that already.

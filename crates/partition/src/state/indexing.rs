@@ -14,7 +14,6 @@ use liftbridge_auth::Owner;
 use liftbridge_commitlog::{Batch, BatchError, LogView, OpenBatch, RecordView};
 use liftbridge_pool::Claim;
 use liftbridge_subject_index::{IndexedMessage, NotLoaded, SubjectIndex, counted_bytes, header_block_bytes};
-use liftbridge_types::TopicConfigs;
 use liftbridge_types::{JetStreamSettings, Offset, Timestamp};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard, RwLock};
 
@@ -98,7 +97,7 @@ impl Indexing {
         Arc::clone(&self.settings.read())
     }
 
-    pub(crate) fn set_settings(&self, settings: JetStreamSettings, configs: &TopicConfigs, state: &PublishedState) {
+    pub(crate) fn set_settings(&self, settings: JetStreamSettings, state: &PublishedState) {
         let limits = |it: &JetStreamSettings| (it.messages_max, it.bytes_max, it.age_max, it.discard);
         if limits(&settings) == limits(&self.settings()) {
             *self.settings.write() = Arc::new(settings);
@@ -107,11 +106,6 @@ impl Indexing {
         let mut held = self.held.lock();
         *self.settings.write() = Arc::new(settings);
         self.has_had_other_limits.store(true, Ordering::Relaxed);
-        // A mirror learns of its source's limits later still, and its leader removes nothing by itself.
-        if configs.has_inflow() {
-            *held = None;
-            state.limit_visible_start(Offset::ZERO);
-        }
         self.drop_if_doubtful(&mut held, state);
     }
 

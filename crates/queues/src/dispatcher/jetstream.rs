@@ -55,7 +55,9 @@ impl Dispatcher {
         // A leader that has crashed may have delivered further messages. They come again, so no ack of theirs counts.
         let next_offset = self.head(*stream_partition).map_or(Offset::ZERO, |head| head.next_offset);
         let unreached = offsets.start.max(next_offset)..offsets.end;
-        let mut expired = if needs_lock { Vec::new() } else { self.undelivered(*stream_partition, offsets) };
+        let named_start = if is_named { offsets.start } else { offsets.end.previous().unwrap_or_default() };
+        let named = named_start..offsets.end;
+        let mut expired = if needs_lock { Vec::new() } else { self.undelivered(*stream_partition, &named) };
         expired.extend(Some(unreached).filter(|offsets| !offsets.is_empty()));
         AppliedSettlement { expired, receipt: self.receipt(*stream_partition) }
     }

@@ -25,6 +25,8 @@ pub(super) struct Accepted {
     bytes: u64,
     /// The last message of each subject, among those that the index did not have.
     last: HashMap<Bytes, Offset>,
+    /// How far the index reached then.
+    indexed_end: Offset,
 }
 
 impl Accepted {
@@ -100,12 +102,21 @@ impl Cycle<'_> {
             self.accepted = self.replica.accepted(indexing);
             self.is_index_behind = self.accepted.is_none();
         }
-        let (Some(accepted), Some(held)) = (&self.accepted, indexing.held()) else {
+        // Another task may have begun the index anew since.
+        let both = self.accepted.as_ref().zip(indexing.held());
+        let Some((accepted, held)) = both.filter(|(accepted, held)| held.index.end() >= accepted.indexed_end) else {
             return Err(JetStreamRefusal::IndexNotReady.into());
         };
         for condition in conditions {
-            let end_of = |filter| accepted.last_of(filter, &held.index).map_or(Offset::ZERO, Offset::next);
-            check_condition(condition, condition.filter.as_ref().map_or_else(|| self.next_offset(), end_of))?;
+            let Some(filter) = &condition.filter else {
+                check_condition(condition, self.next_offset())?;
+                continue;
+            };
+            let last = accepted.last_of(filter, &held.index);
+            if held.index.damage_after(last).is_some() {
+                return Err(JetStreamRefusal::IndexNotReady.into());
+            }
+            check_condition(condition, last.map_or(Offset::ZERO, Offset::next))?;
         }
         if needs_room {
             accepted.check_room(&settings, messages)?;
@@ -149,7 +160,12 @@ impl Leading<'_> {
         let log = self.open.context.indexed_log(&view, seen.generation, seen.decided.decided_end);
         let mut held = indexing.lock(log);
         indexing.catch_up(&mut held, log).then_some(())?;
-        let mut accepted = Accepted { count: held.index.count(), bytes: held.index.bytes(), last: HashMap::new() };
+        let mut accepted = Accepted {
+            count: held.index.count(),
+            bytes: held.index.bytes(),
+            last: HashMap::new(),
+            indexed_end: held.index.end(),
+        };
         let uncommitted = held.index.end()..self.open.log.log_end();
         drop(held);
         let mut budget = UNCOMMITTED_BYTES_MAX;

@@ -70,7 +70,7 @@ fn an_ack_of_all_earlier_messages_leaves_out_those_that_no_client_has_got() {
     queue.answer(&unsent, Verdict::Release);
     let all =
         Settlement { stream_partition: stream_partition(0), offsets: span(0..6), serial: 6, verdict: Verdict::Ack };
-    assert_eq!(queue.settle(&all).expired, [span(2..4)]);
+    assert_eq!(queue.settle(&all).expired, []);
     assert_eq!(queue.totals().acked, 4);
     assert_eq!(queue.taken(worker, 9), Some((2..4, 1)));
 }

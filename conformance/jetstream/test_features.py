@@ -345,8 +345,10 @@ def test_a_mirror_goes_on_with_the_next_sequence_after_a_switch(linked, orders_a
     us.admin("links", "switch", "ORDERS", "--link", "eu")
     assert copy.publish() == [6]
     assert copy.work(1) == [6]
+    assert copy.state() == (3, 4, 6)
+    # It is a mirror now, and hides nothing more by its own copy of the limits.
     former = orders_at(eu)
-    wait_until(lambda: former.state() == (3, 4, 6), "the former source to follow")
+    wait_until(lambda: former.state() == (4, 3, 6), "the former source to follow")
 
 
 def test_a_mirror_keeps_what_a_raised_limit_lets_its_source_keep(linked, orders_at):

@@ -6,9 +6,8 @@ pytest.register_assert_rewrite("server", "jetstream_server", "bare_client")
 
 from bare_client import BareClient
 from jetstream_server import JetStreamServer
-from server import Cluster
 
-pytest_plugins = ["server_fixtures", "peers"]
+pytest_plugins = ["server_fixtures", "started_servers", "peers"]
 
 
 @pytest.fixture
@@ -18,28 +17,9 @@ def anyio_backend():
 
 
 @pytest.fixture
-def settings():
-    """The settings of all servers. A test or a file can override this fixture."""
-    return {}
-
-
-@pytest.fixture
 def new_server(tmp_path, settings, watched):
     """Makes servers that are not started yet."""
     return lambda name="server": watched(JetStreamServer(tmp_path / name, settings))
-
-
-@pytest.fixture
-def server(new_server):
-    """A running server without streams."""
-    server = new_server()
-    server.start()
-    return server
-
-
-@pytest.fixture
-def cluster(new_server):
-    return Cluster(map(new_server, "abc")).start()
 
 
 @pytest.fixture

@@ -129,12 +129,16 @@ def test_the_calls_on_streams_work_away_from_the_leader(three_clients):
         wait_until_missing(observer, "STREAM.INFO.ORDERS", 10059)
 
 
-def test_the_calls_on_consumers_work_away_from_the_leader(three_clients):
-    at_leader, client, other = three_clients
-    pushed, ordered = other.subscribe("deliveries.push"), client.subscribe("deliveries.ordered")
+def create_one_consumer_of_each_kind(client):
     create_consumer(client, "pull", durable_name="pull", **WITH_ACKS)
     create_consumer(client, "push", durable_name="push", deliver_subject="deliveries.push", **WITH_ACKS)
     create_consumer(client, "ordered", deliver_subject="deliveries.ordered", **IN_MEMORY)
+
+
+def test_the_calls_on_consumers_work_away_from_the_leader(three_clients):
+    at_leader, client, other = three_clients
+    pushed, ordered = other.subscribe("deliveries.push"), client.subscribe("deliveries.ordered")
+    create_one_consumer_of_each_kind(client)
     waiting = pull(client, "pull", batch=2)
     for text in ["first", "second"]:
         publish(at_leader, text)
@@ -171,9 +175,7 @@ def test_the_calls_on_consumers_work_away_from_the_leader(three_clients):
 def test_consumers_go_on_through_a_clean_stop_of_the_leader(cluster, three_clients):
     _, client, other = three_clients
     pushed, ordered = client.subscribe("deliveries.push"), client.subscribe("deliveries.ordered")
-    create_consumer(client, "pull", durable_name="pull", **WITH_ACKS)
-    create_consumer(client, "push", durable_name="push", deliver_subject="deliveries.push", **WITH_ACKS)
-    create_consumer(client, "ordered", deliver_subject="deliveries.ordered", **IN_MEMORY)
+    create_one_consumer_of_each_kind(client)
     waiting = pull(client, "pull", batch=10)
 
     def expect(sequence, text):

@@ -7,34 +7,14 @@ pytest.register_assert_rewrite("server", "devices", "mqtt_server")
 from devices import HOUR, Device, Program
 from mqtt_server import MqttServer
 from packets import V5, Client
-from server import Cluster
 
-pytest_plugins = ["server_fixtures"]
-
-
-@pytest.fixture
-def settings():
-    """The settings of all servers. A test or a file can override this fixture."""
-    return {}
+pytest_plugins = ["server_fixtures", "started_servers"]
 
 
 @pytest.fixture
 def new_server(tmp_path, settings, watched):
     """Makes servers that are not started yet."""
     return lambda name="server": watched(MqttServer(tmp_path / name, settings))
-
-
-@pytest.fixture
-def server(new_server):
-    """A running server without streams."""
-    server = new_server()
-    server.start()
-    return server
-
-
-@pytest.fixture
-def cluster(new_server):
-    return Cluster(map(new_server, "abc")).start()
 
 
 @pytest.fixture

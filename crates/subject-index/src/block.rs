@@ -102,11 +102,18 @@ impl Block {
 
     /// Keeps only a count for each subject.
     pub(crate) fn drop_entries(&mut self) {
-        let Some(entries) = self.entries() else { return };
+        if self.entries().is_some() {
+            self.contents = Contents::Counts(self.summed_counts());
+        }
+    }
+
+    /// Its messages by subject, with each subject once.
+    pub(crate) fn summed_counts(&self) -> Box<[SubjectCount]> {
+        let Some(entries) = self.entries() else { return self.counts().collect() };
         let mut ids = Vec::from_iter(entries.iter().map(|entry| entry.subject));
         ids.sort_unstable();
         let count_of = |same: &[SubjectId]| SubjectCount { subject: same[0], count: same.iter().map(|_| 1).sum() };
-        self.contents = Contents::Counts(ids.chunk_by(PartialEq::eq).map(count_of).collect());
+        ids.chunk_by(PartialEq::eq).map(count_of).collect()
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {

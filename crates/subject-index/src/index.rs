@@ -4,8 +4,7 @@ use std::cell::RefCell;
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 
-use liftbridge_types::DiscardPolicy;
-use liftbridge_types::{JetStreamSettings, Offset, Timestamp};
+use liftbridge_types::{DiscardPolicy, JetStreamSettings, Offset, Timestamp};
 
 use crate::block::{Block, Entry};
 use crate::filter::SubjectFilter;
@@ -40,8 +39,8 @@ pub struct SubjectIndex {
     bytes: u64,
     hidden_bytes: u64,
     last_time: Option<Timestamp>,
-    subjects: Subjects,
-    blocks: VecDeque<Block>,
+    pub(crate) subjects: Subjects,
+    pub(crate) blocks: VecDeque<Block>,
     block_memory_bytes: usize,
     /// The ends of the blocks that have their entries, in the order in which they will lose them. The newest block is
     /// not among them.
@@ -54,6 +53,27 @@ impl SubjectIndex {
     /// The index of a log that begins at this offset.
     pub fn new(start: Offset) -> Self {
         Self { start, end: start, ..Self::default() }
+    }
+
+    /// `None` if the bytes of the blocks are more than any log has.
+    pub(crate) fn of_parts(
+        offsets: Range<Offset>,
+        last_time: Option<Timestamp>,
+        subjects: Subjects,
+        blocks: VecDeque<Block>,
+    ) -> Option<Self> {
+        let bytes = blocks.iter().try_fold(0_u64, |sum, block| sum.checked_add(block.bytes))?;
+        Some(Self {
+            start: offsets.start,
+            end: offsets.end,
+            count: blocks.iter().map(|block| block.count).sum(),
+            bytes: Some(bytes).filter(|bytes| i64::try_from(*bytes).is_ok())?,
+            last_time,
+            subjects,
+            block_memory_bytes: blocks.iter().map(Block::memory_bytes).sum(),
+            blocks,
+            ..Self::default()
+        })
     }
 
     /// No message before this offset is visible.

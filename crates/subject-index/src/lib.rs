@@ -10,6 +10,7 @@ mod block;
 mod filter;
 mod index;
 mod subjects;
+mod summary;
 #[cfg(test)]
 mod tests;
 

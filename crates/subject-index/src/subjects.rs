@@ -38,6 +38,22 @@ impl Subjects {
             state.last = state.last.max(offset);
             return id;
         }
+        self.insert(name, 1, offset)
+    }
+
+    /// Adds a subject whose messages are counted later. `None` if it is there already.
+    pub(crate) fn add_uncounted(&mut self, name: &str, last: Offset) -> Option<SubjectId> {
+        self.id_of(name).is_none().then(|| self.insert(name, 0, last))
+    }
+
+    /// `None` if there is no such subject.
+    pub(crate) fn count_more(&mut self, id: SubjectId, count: u64) -> Option<()> {
+        let state = self.slots.get_mut(id as usize)?.as_mut()?;
+        state.count = state.count.checked_add(count)?;
+        Some(())
+    }
+
+    fn insert(&mut self, name: &str, count: u64, last: Offset) -> SubjectId {
         let id = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
             SubjectId::try_from(self.slots.len() - 1).expect("so many subjects do not fit into memory")
@@ -45,7 +61,7 @@ impl Subjects {
         let name = Arc::<str>::from(name);
         self.name_bytes += name.len();
         self.ids.insert(Arc::clone(&name), id);
-        self.slots[id as usize] = Some(SubjectState { name, count: 1, last: offset });
+        self.slots[id as usize] = Some(SubjectState { name, count, last });
         id
     }
 
@@ -67,6 +83,11 @@ impl Subjects {
 
     pub(crate) fn get(&self, id: SubjectId) -> Option<&SubjectState> {
         self.slots.get(id as usize)?.as_ref()
+    }
+
+    /// All subjects, by their ids.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (SubjectId, &SubjectState)> {
+        (0..).zip(&self.slots).filter_map(|(id, slot)| Some((id, slot.as_ref()?)))
     }
 
     pub(crate) fn id_of(&self, name: &str) -> Option<SubjectId> {

@@ -15,6 +15,7 @@ enum Step {
     Purge { count: u64 },
     Limit { messages: u64, bytes: u64, age: u64 },
     DropLoaded,
+    Restart,
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
@@ -24,6 +25,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         1 => (0..12_u64).prop_map(|count| Step::Purge { count }),
         1 => (1..60_u64, 1..300_u64, 1..90_u64).prop_map(|(messages, bytes, age)| Step::Limit { messages, bytes, age }),
         1 => Just(Step::DropLoaded),
+        1 => Just(Step::Restart),
     ];
     prop::collection::vec(step, 0..120)
 }
@@ -75,6 +77,7 @@ impl Model {
                 }
             }
             Step::DropLoaded => self.index.drop_loaded(),
+            Step::Restart => self.index = SubjectIndex::read_summary(&summary_of(&self.index)).unwrap(),
         }
     }
 
@@ -95,6 +98,62 @@ impl Model {
     }
 }
 
+fn summary_of(index: &SubjectIndex) -> Vec<u8> {
+    let mut summary = Vec::new();
+    index.write_summary(&mut summary);
+    summary
+}
+
+/// An index that has `a.1` at offset 5, and `c` at 6 and 8.
+fn small_index() -> SubjectIndex {
+    let mut index = SubjectIndex::new(Offset::new(5));
+    for (offset, subject) in [(5, "a.1"), (6, "c"), (8, "c")] {
+        let time = Timestamp::from_nanos(offset + 10);
+        index.push(IndexedMessage { offset: Offset::new(offset.cast_unsigned()), time, subject, bytes: 32 });
+    }
+    index
+}
+
+#[test]
+fn the_layout_of_a_summary_is_pinned() {
+    let expected: [&[u8]; 7] = [
+        b"\x05\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0\x12\0\0\0\0\0\0\0",
+        b"\x02\0\0\0",
+        b"\x05\0\0\0\0\0\0\0\x03\0\0\0a.1\x08\0\0\0\0\0\0\0\x01\0\0\0c",
+        b"\x01\0\0\0",
+        b"\x05\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0\x60\0\0\0\0\0\0\0",
+        b"\x0f\0\0\0\0\0\0\0\x12\0\0\0\0\0\0\0",
+        b"\x02\0\0\0\0\0\0\0\x01\0\0\0\x01\0\0\0\x02\0\0\0",
+    ];
+    assert_eq!(summary_of(&small_index()), expected.concat());
+}
+
+#[test]
+fn a_harmed_summary_is_refused_or_gives_an_index_that_works() {
+    let summary = summary_of(&small_index());
+    assert!((0..summary.len()).all(|length| SubjectIndex::read_summary(&summary[..length]).is_none()));
+    for bit in 0..summary.len() * 8 {
+        let mut harmed = summary.clone();
+        harmed[bit / 8] ^= 1 << (bit % 8);
+        if let Some(mut index) = SubjectIndex::read_summary(&harmed) {
+            assert_eq!(index.remove_before(index.end()), Ok(()));
+            assert_eq!((index.count(), index.subject_count()), (0, 0), "bit {bit}");
+        }
+    }
+}
+
+#[test]
+fn a_search_stops_at_damaged_offsets() {
+    let mut index = small_index();
+    index.note_damage(Offset::new(7)..Offset::new(8));
+    let filter = SubjectFilter(vec![Subject::new("a.1").unwrap()]);
+    assert_eq!(index.first_from(&filter, Offset::new(6)), Ok(Some(Offset::new(7))));
+    assert_eq!(index.damage_after(index.last_of(&filter)), Some(Offset::new(7)));
+    assert_eq!(index.damage_after(index.last_of(&SubjectFilter::default())), None);
+    assert_eq!(index.remove_before(Offset::new(8)), Ok(()));
+    assert_eq!(index.first_from(&filter, Offset::new(6)), Ok(None));
+}
+
 proptest! {
     #[test]
     fn each_answer_equals_a_scan_of_the_visible_messages(steps in steps(), from in 0..100_u64, length in 0..100_u64) {
@@ -108,6 +167,9 @@ proptest! {
             let filter = SubjectFilter(subjects.iter().map(|text| Subject::new(text).unwrap()).collect());
             model.check(&filter, Offset::new(from), Offset::new(from + length));
         }
+        let kept = usize::try_from(length).unwrap().min(model.visible.len());
+        let start = model.ask(|index| index.start_of_last(length));
+        assert_eq!(model.visible.iter().filter(|message| message.offset >= start).count(), kept);
         let end = model.index.end();
         model.ask(|index| index.remove_before(end));
         assert_eq!(model.index.memory_bytes(), 0);

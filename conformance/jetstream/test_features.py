@@ -193,6 +193,7 @@ def test_all_protocols_share_the_messages_and_the_limits(server, orders, tmp_pat
     assert [message.subject for message in orders.take(4)] == subjects
     wait_until(lambda: offsets(server) == [2, 3, 4, 5], "the limit to hold for gRPC")
     assert run("kcat", "-b", server.kafka, "-C", "-t", "ORDERS", "-e", "-f", "%k ").decode().split() == subjects
+    assert run("kcat", "-b", server.kafka, "-Q", "-t", "ORDERS:0:1").split()[-1] == b"2"
     page = httpx.get(f"{server.url}/v1/streams/ORDERS/messages?from=0", **PLAIN_HTTP).json()
     assert [message["key"] for message in page["messages"]] == subjects
     assert b"rows: 4," in server.admin("export", "ORDERS", "--to", tmp_path / "export")
@@ -498,5 +499,6 @@ def test_a_full_index_refuses_only_new_subjects(new_server, orders_at):
     stored = 1 + sum("error" not in orders.client.next(inbox).json() for inbox in inboxes)
     assert "limits.subjects.bytes" in orders.try_publish(subject=subjects[-1] + "y")["error"]["description"]
     assert orders.publish(subject=subjects[0]) == [stored + 1]
+    assert 'liftbridge_limit_refused_total{limit="subjects"}' in httpx.get(f"{server.url}/metrics", **PLAIN_HTTP).text
     orders.call("STREAM.PURGE.ORDERS")
     wait_until(lambda: "error" not in orders.try_publish(subject=subjects[-1]), "room in the index")

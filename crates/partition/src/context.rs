@@ -64,16 +64,15 @@ impl PartitionContext {
         }
     }
 
-    pub(crate) fn indexed_log<'a>(&'a self, view: &'a LogView, generation: u64, end: Offset) -> IndexedLog<'a> {
-        IndexedLog { server: &self.server, state: &self.published_state, view, generation, end }
+    /// The metadata says that the messages before this offset are removed.
+    pub(crate) fn note_trimmed(&self, start: Offset) {
+        if let Some(indexing) = self.indexing.get() {
+            indexing.note_trimmed(start);
+        }
     }
 
-    /// The log no longer has the messages from this offset on.
-    pub(crate) fn forget_indexed_from(&self, end: Offset) {
-        if let Some(indexing) = self.indexing.get() {
-            indexing.forget_from(end);
-            self.published_state.limit_visible_start(end);
-        }
+    pub(crate) fn indexed_log<'a>(&'a self, view: &'a LogView, generation: u64, end: Offset) -> IndexedLog<'a> {
+        IndexedLog { server: &self.server, state: &self.published_state, view, generation, end }
     }
 
     /// Sends a message to another replica.

@@ -3,6 +3,7 @@
 mod auto_pause;
 mod begin;
 mod failure;
+pub(crate) mod index_file;
 pub(crate) mod indexing;
 mod lifecycle;
 mod log_producers;

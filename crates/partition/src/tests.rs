@@ -3,6 +3,7 @@
 mod compacting;
 mod explain;
 mod full_disk;
+mod indexing;
 mod lifecycle;
 mod pacing;
 mod producers;

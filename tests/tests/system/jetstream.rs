@@ -3,10 +3,13 @@
 use async_nats::{Client, HeaderMap, Message};
 use futures_util::StreamExt as _;
 use liftbridge_tests::cluster::Cluster;
-use liftbridge_tests::nats;
 use liftbridge_tests::server::{Options, Server, next_check, within};
+use liftbridge_tests::{damage, nats};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+
+use crate::fixtures::directory_with;
 
 const LISTEN: &str = "nats: {embedded: true, listen: \"127.0.0.1:0\"}";
 
@@ -110,4 +113,39 @@ async fn a_consumer_goes_on_at_another_server_when_its_leader_is_killed() {
     assert_eq!(api.publish("a.x", "open").await, 3);
     assert_eq!(texts(&api.pull(1).await), ["open"]);
     assert_eq!(api.publish("a.x", "later").await, 4);
+}
+
+#[tokio::test]
+async fn the_streams_consumers_and_indexes_of_level_27_can_be_read() {
+    let directory = directory_with("jetstream-v27");
+    let data = directory.path().join("data");
+    assert!(damage::partition_directories(&data).iter().any(|partition| partition.join("subjects").exists()));
+    let server = Server::start_with(&data, &Options::default().with_config(LISTEN)).await;
+    let api = Api::of(&server).await;
+    let state = api.call("STREAM.INFO.A", json!({ "subjects_filter": ">" })).await["state"].take();
+    assert_eq!((&state["first_seq"], &state["subjects"]), (&json!(2), &json!({ "a.x": 2, "a.y": 1 })));
+    let consumer = api.call("CONSUMER.INFO.A.c", json!({})).await;
+    assert_eq!([&consumer["ack_floor"]["stream_seq"], &consumer["num_ack_pending"]], [2, 1]);
+    assert_eq!(texts(&api.pull(1).await), ["new"]);
+    assert_eq!(api.publish("answering", "first").await, 1);
+    server.signal(Signal::TERM);
+    let (_, log) = server.ended().await;
+    assert!(!log.contains("reading the whole stream"), "{log}");
+}
+
+#[tokio::test]
+async fn two_streams_cannot_take_the_same_subject() {
+    let data = TempDir::new().unwrap();
+    let server = Server::start_with(&data.path().join("data"), &Options::default().with_config(LISTEN)).await;
+    let api = Api::of(&server).await;
+    let config = |name: &str, subject: &str| json!({ "name": name, "subjects": [subject] });
+    api.call("STREAM.CREATE.A", config("A", "a.*.x")).await;
+    api.call("STREAM.CREATE.B", config("B", "b")).await;
+    for (call, name) in [("CREATE", "C"), ("UPDATE", "B")] {
+        let request = config(name, "a.y.>").to_string();
+        let answer = api.ask(&format!("$JS.API.STREAM.{call}.{name}"), &HeaderMap::new(), &request).await;
+        assert_eq!(answer["error"]["err_code"], 10065, "{call}");
+    }
+    api.call("STREAM.UPDATE.A", config("A", "a.>")).await;
+    server.stop().await;
 }

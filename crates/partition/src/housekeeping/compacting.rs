@@ -18,7 +18,7 @@ impl LogMaintenance<'_> {
                 .for_each(|compaction| CompactionPass::queue(self.partition, self.settings, Box::new(compaction)));
         });
         let open = &mut self.replica.open;
-        let rested = if open.parked { begun.and_then(|()| open.rest_producers(high_watermark)) } else { begun };
+        let rested = if open.parked { begun.and_then(|()| open.rest(high_watermark)) } else { begun };
         self.tolerate_shortage(rested)
     }
 

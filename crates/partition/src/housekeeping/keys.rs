@@ -7,6 +7,7 @@ use liftbridge_commitlog::{KeyFileError, master_keys_in_use};
 use tokio::sync::oneshot;
 
 use crate::context::PartitionContext;
+use crate::state::index_file;
 
 /// What to do about this server's master keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,6 +37,9 @@ pub(crate) type KeysReply = oneshot::Sender<Result<PartitionKeys, KeyFileError>>
 /// Reports the keys that a partition's files need. With `rewraps`, wraps each of them again before that.
 pub(crate) fn look_at_keys(context: &PartitionContext, rewraps: bool) -> Result<PartitionKeys, KeyFileError> {
     let storage = context.storage();
+    if rewraps {
+        index_file::rewrap(context);
+    }
     let rewrapped = if rewraps { context.log_keys().rewrap(&*storage)? } else { 0 };
     Ok(PartitionKeys { in_use: master_keys_in_use(&*storage)?, rewrapped })
 }

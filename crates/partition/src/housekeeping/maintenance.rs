@@ -72,7 +72,7 @@ impl<'a> LogMaintenance<'a> {
             true => open.save_producers(high_watermark),
             false => Ok(()),
         });
-        if let Err(error) = written {
+        if let Err(error) = written.and_then(|()| open.maybe_save_index(high_watermark)) {
             let route = self.partition.route();
             tracing::warn!(stream = %route.stream, partition = %route.partition, %error,
                 "could not write a checkpoint: trying again with the next append");
@@ -189,7 +189,7 @@ impl<'a> LogMaintenance<'a> {
         if open.has_journaled {
             open.context.server.settler.on_parked(&open.context.directory);
         }
-        let rested = parked.and_then(|()| open.rest_producers(role.high_watermark()));
+        let rested = parked.and_then(|()| open.rest(role.high_watermark()));
         self.tolerate_shortage(rested)
     }
 

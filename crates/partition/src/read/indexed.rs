@@ -14,8 +14,8 @@ use crate::state::indexing::{Indexing, Lack, READ_BYTES};
 
 impl Partition {
     /// Returns when the index has all messages that were committed before the call, and hides those beyond the stream's
-    /// limits. After a start, that means reading the whole log. Cancel safe: the next call goes on. The result is the
-    /// offset that the index has reached.
+    /// limits. Without its file, that means reading the whole log. Cancel safe: the next call goes on. The result is
+    /// the offset that the index has reached.
     ///
     /// # Errors
     /// When the log cannot be read, or the stream is no JetStream stream.

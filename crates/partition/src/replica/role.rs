@@ -249,7 +249,7 @@ impl Replica {
     /// only takes longer.
     pub(crate) fn close_cleanly(&mut self) {
         let high_watermark = self.role.high_watermark();
-        if let Err(error) = self.open.log.park(high_watermark).and_then(|()| self.open.rest_producers(high_watermark)) {
+        if let Err(error) = self.open.log.park(high_watermark).and_then(|()| self.open.rest(high_watermark)) {
             let route = &self.open.context.route;
             tracing::warn!(stream = %route.stream, partition = %route.partition, %error,
                 "could not close the log cleanly: it will be recovered when it is opened again");

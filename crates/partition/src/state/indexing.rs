@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use liftbridge_auth::Owner;
@@ -38,8 +38,10 @@ pub(crate) struct Indexing {
     held: Mutex<Option<HeldIndex>>,
     /// Whether the index has more memory than its share.
     is_full: AtomicBool,
-    /// Whether the limits have changed since the index began.
-    has_had_other_limits: AtomicBool,
+    /// The cluster has removed the messages before this offset, although a full disk may keep the log from that.
+    trimmed_to: AtomicU64,
+    /// Earlier limits have hidden the messages before this offset.
+    hidden_by_other_limits: AtomicU64,
     /// Held by the one task that reads for the index.
     pub(crate) reading: tokio::sync::Mutex<()>,
     /// A long search holds this alone. So other tasks wait here, instead of blocking their threads at the index.
@@ -49,9 +51,18 @@ pub(crate) struct Indexing {
 #[derive(Debug)]
 pub(crate) struct HeldIndex {
     pub(crate) index: SubjectIndex,
+    /// The bytes of the messages that it has and its file lacks.
+    pub(crate) unsaved_bytes: u64,
     /// See `StateSnapshot::generation`.
     generation: u64,
     memory: Claim,
+}
+
+/// An index from the disk.
+pub(crate) struct StoredIndex {
+    pub(crate) index: SubjectIndex,
+    /// Its limits have hidden the messages before this offset.
+    pub(crate) visible_start: Offset,
 }
 
 /// Messages that the index needs.
@@ -87,7 +98,8 @@ impl Indexing {
             settings: RwLock::new(Arc::new(settings)),
             held: Mutex::default(),
             is_full: AtomicBool::new(false),
-            has_had_other_limits: AtomicBool::new(false),
+            trimmed_to: AtomicU64::new(0),
+            hidden_by_other_limits: AtomicU64::new(0),
             reading: tokio::sync::Mutex::default(),
             turns: Arc::default(),
         }
@@ -105,18 +117,30 @@ impl Indexing {
         }
         let mut held = self.held.lock();
         *self.settings.write() = Arc::new(settings);
-        self.has_had_other_limits.store(true, Ordering::Relaxed);
+        self.hidden_by_other_limits.store(state.visible_start().get(), Ordering::Relaxed);
         self.drop_if_doubtful(&mut held, state);
+        // The file of the index is of no use under other limits.
+        held.iter_mut().for_each(|held| held.unsaved_bytes = u64::MAX);
     }
 
     /// A server may learn late that a limit was raised, and hide messages by the old one. As the next leader it would
     /// delete them. So a follower begins anew. What the true leader has hidden, that one has removed for good.
     fn drop_if_doubtful(&self, held: &mut Option<HeldIndex>, state: &PublishedState) {
-        if self.has_had_other_limits.load(Ordering::Relaxed) && !state.seen().leads {
-            self.has_had_other_limits.store(false, Ordering::Relaxed);
+        if self.is_doubtful(state) && !state.seen().leads {
+            self.hidden_by_other_limits.store(0, Ordering::Relaxed);
             *held = None;
             state.limit_visible_start(Offset::ZERO);
         }
+    }
+
+    /// Whether the log still has messages that earlier limits have hidden.
+    fn is_doubtful(&self, state: &PublishedState) -> bool {
+        let hidden_end = self.hidden_by_other_limits.load(Ordering::Relaxed);
+        hidden_end > 0 && hidden_end > state.stored_start().get()
+    }
+
+    pub(crate) fn note_trimmed(&self, start: Offset) {
+        self.trimmed_to.fetch_max(start.get(), Ordering::Relaxed);
     }
 
     pub(crate) fn is_full(&self) -> bool {
@@ -133,6 +157,22 @@ impl Indexing {
         MutexGuard::try_map(self.held.lock(), Option::as_mut).ok()
     }
 
+    /// The index, if it is not in use and would still be right after a restart.
+    pub(crate) fn lasting(&self, state: &PublishedState) -> Option<MappedMutexGuard<'_, HeldIndex>> {
+        let held = MutexGuard::try_map(self.held.try_lock()?, Option::as_mut).ok()?;
+        let is_of_this_log = held.generation == state.seen().generation;
+        (is_of_this_log && !self.is_doubtful(state) && held.index.damaged().next().is_none()).then_some(held)
+    }
+
+    /// Goes on with a stored index, unless the settings have changed since the caller has held it against them.
+    pub(crate) fn restore(&self, stored: StoredIndex, settings: &JetStreamSettings, log: IndexedLog<'_>) {
+        let mut held = self.held.lock();
+        if *self.settings() == *settings {
+            *held = Some(self.hold(stored.index, log));
+            log.state.show_visible_start(stored.visible_start);
+        }
+    }
+
     /// The index of this log. It is empty if the log was opened again since.
     pub(crate) fn lock(&self, log: IndexedLog<'_>) -> MappedMutexGuard<'_, HeldIndex> {
         self.of_log(self.held.lock(), log)
@@ -145,18 +185,22 @@ impl Indexing {
     ) -> MappedMutexGuard<'a, HeldIndex> {
         MutexGuard::map(held, |held| {
             self.drop_if_doubtful(held, log.state);
-            held.take_if(|held| held.generation != log.generation);
-            held.get_or_insert_with(|| HeldIndex {
-                index: SubjectIndex::new(log.state.log_start(log.view)),
-                generation: log.generation,
-                memory: log.server.subject_memory.claim(Owner::parse(&self.settings().creator).as_ref()),
-            })
+            // The start goes back when this server learns that the archive has the messages before its files.
+            let start = log.state.log_start(log.view);
+            held.take_if(|held| held.generation != log.generation || start < held.index.start());
+            held.get_or_insert_with(|| self.hold(SubjectIndex::new(start), log))
         })
+    }
+
+    fn hold(&self, index: SubjectIndex, log: IndexedLog<'_>) -> HeldIndex {
+        let memory = log.server.subject_memory.claim(Owner::parse(&self.settings().creator).as_ref());
+        HeldIndex { index, unsaved_bytes: 0, generation: log.generation, memory }
     }
 
     /// Takes in what the log has removed, and hides what is beyond the limits. `None` if the index is up to date then.
     pub(crate) fn advance(&self, held: &mut HeldIndex, log: IndexedLog<'_>) -> Option<Lack> {
         let index = &mut held.index;
+        log.state.show_visible_start(Offset::new(self.trimmed_to.load(Ordering::Relaxed)).min(log.end));
         // A clock that is far ahead must not hide messages, because a trim would then delete them.
         let now = log.server.clock.is_confirmed().then(|| log.server.now());
         let lack = match index.remove_before(log.state.log_start(log.view)) {
@@ -205,6 +249,11 @@ impl Indexing {
 }
 
 impl HeldIndex {
+    /// Shows in the metrics that a message was refused for the limit on its memory.
+    pub(crate) fn count_refusal(&self) {
+        self.memory.refuse();
+    }
+
     /// Gives the index all batches from the start of what it lacks up to `end`.
     pub(crate) fn supply(&mut self, lack: &Lack, batches: &[Batch], end: Offset) -> Result<(), BatchError> {
         // The index may have been dropped and begun again while the batches were read.
@@ -219,6 +268,8 @@ impl HeldIndex {
             Lack::New(_) => {
                 messages.for_each(|message| self.index.push(message));
                 self.index.pass(end);
+                let bytes = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
+                self.unsaved_bytes = self.unsaved_bytes.saturating_add(bytes);
             }
             Lack::Block(offsets) => self.index.load(offsets, messages),
         }

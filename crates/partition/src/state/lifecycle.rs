@@ -20,6 +20,7 @@ use liftbridge_types::StreamSettings;
 
 use crate::errors::PublishError;
 use crate::state::failure::{LogFailed, Until};
+use crate::state::index_file::IndexFile;
 use crate::state::opening::{LogOpening, NotOpened};
 use crate::state::partition_core::State;
 use crate::state::status::RunState;
@@ -77,6 +78,8 @@ impl Turn<'_> {
                     self.context.published_state.show_touched();
                 } else {
                     self.context.published_state.show_open(&mut replica.open.log, replica.role.high_watermark());
+                    replica.open.index_file =
+                        IndexFile::restore(self.context, &replica.open.log, &replica.open.damaged);
                 }
                 replica.open.show_damage();
                 let is_first_opening = self.core.found_end.is_none();

@@ -12,6 +12,7 @@ use crate::context::PartitionContext;
 use crate::errors::PublishError;
 use crate::read::TailShare;
 use crate::state::failure::LogFailed;
+use crate::state::index_file::IndexFile;
 use crate::state::log_producers::LogProducers;
 use crate::write::{BatchSpans, BatchWait, CommitTimes, PendingReplies};
 
@@ -30,6 +31,7 @@ pub(crate) struct OpenLog {
     pub(crate) context: Arc<PartitionContext>,
     pub(crate) log: CommitLog,
     pub(crate) producers: LogProducers,
+    pub(crate) index_file: IndexFile,
     /// The followers that have reported an empty log, each with its end.
     pub(crate) empty_followers: Vec<(BrokerId, Offset)>,
     pub(crate) pending: PendingReplies,
@@ -79,6 +81,7 @@ impl OpenLog {
             context,
             log,
             producers,
+            index_file: IndexFile::default(),
             empty_followers: Vec::new(),
             pending: PendingReplies::default(),
             batch_wait: BatchWait::default(),
@@ -145,7 +148,7 @@ impl OpenLog {
 
     /// Call this after the log was cut or emptied.
     pub(crate) fn follow_log_end(&mut self) -> Result<(), AppendError> {
-        self.context.forget_indexed_from(self.log.log_end());
+        self.forget_indexed_from(self.log.log_end());
         self.producers.follow_log_end(&mut self.log, &mut self.damaged)
     }
 
@@ -155,7 +158,7 @@ impl OpenLog {
         // First the producers, or a crash in between would let lost messages pass for stored when they are sent again.
         self.producers.forget_from(start, &mut self.log, &mut self.damaged)?;
         self.log.give_up_end(lost, epoch)?;
-        self.context.forget_indexed_from(start);
+        self.forget_indexed_from(start);
         self.damaged.truncate(start);
         Ok(())
     }
@@ -168,8 +171,20 @@ impl OpenLog {
         Ok(())
     }
 
-    /// Call this before messages are given up, so that they can be published again with their ids.
+    /// The subject index of a JetStream stream begins anew if it has a message from this offset on.
+    fn forget_indexed_from(&mut self, offset: Offset) {
+        if let Some(indexing) = self.context.indexing.get() {
+            indexing.forget_from(offset);
+            self.context.published_state.limit_visible_start(offset);
+            self.index_file.forget_from(&self.context, offset);
+        }
+    }
+
+    /// Call this before messages are given up. Then they are not counted, and can be published again with their ids.
     pub(crate) fn forget_lost_ids(&mut self, lost: &Damage) -> Result<(), AppendError> {
+        if let Some(first) = lost.first() {
+            self.forget_indexed_from(first.start);
+        }
         self.producers.forget_lost_ids(lost, &mut self.log, &mut self.damaged)
     }
 
@@ -178,8 +193,18 @@ impl OpenLog {
         self.producers.save(&mut self.log, &mut self.damaged, committed)
     }
 
-    /// Frees the memory of producers and message ids.
-    pub(crate) fn rest_producers(&mut self, committed: Offset) -> Result<(), AppendError> {
+    /// Stores the subject index of a JetStream stream, if reading the log instead would take long.
+    pub(crate) fn maybe_save_index(&mut self, committed: Offset) -> Result<(), AppendError> {
+        if self.index_file.is_due(&self.context) {
+            self.log.checkpoint(committed)?;
+            self.index_file.write(&self.context, &self.log);
+        }
+        Ok(())
+    }
+
+    /// Stores what is derived from a parked log, and frees the memory of producers and message ids.
+    pub(crate) fn rest(&mut self, committed: Offset) -> Result<(), AppendError> {
+        self.index_file.rest(&self.context, &self.log);
         self.producers.rest(&mut self.log, &mut self.damaged, committed)
     }
 

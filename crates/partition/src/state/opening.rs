@@ -11,6 +11,7 @@ use crate::context::PartitionContext;
 use crate::housekeeping::begin_at;
 use crate::replica::{Replica, RoleHere};
 use crate::requests::PartitionRoute;
+use crate::state::index_file;
 use crate::state::log_producers::LogProducers;
 use crate::state::metadata::PartitionMetadata;
 use crate::state::open_log::OpenLog;
@@ -129,6 +130,9 @@ impl LogOpening<'_> {
         let mut damaged = Damage::default();
         let mut producers = self.open_producers(&mut log, &mut damaged)?;
         if !self.metadata.is_replicated() {
+            if !log.what_is_set_aside().is_empty() {
+                index_file::remove(context);
+            }
             self.tolerate_shortage(give_up_set_aside(&mut log, &mut producers, &mut damaged))?;
         }
         let start = self.metadata.start_min(context, log.log_end());

@@ -5,8 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use liftbridge_commitlog::kafka_time;
-use liftbridge_types::Offset;
-use liftbridge_types::QueueSettings;
+use liftbridge_types::{Offset, QueueSettings};
 
 use super::workers::Worker;
 use super::{Dispatcher, StateFormat, Trouble, WorkerId, millis};
@@ -168,7 +167,7 @@ impl Dispatcher {
     /// Messages that are done but not saved count too, so that a crash redelivers at most `open-max` messages.
     pub(super) fn room_below_open_max(&self, stream_partition: StreamPartition) -> u64 {
         let unsaved_count = self.partitions.get(&stream_partition).map_or(0, |partition| partition.unsaved_count);
-        // JetStream's clients expect the next message as soon as they have sent an ack.
+        // JetStream's clients expect the next message as soon as they have sent an ack. So a crash may repeat more.
         let uncounted = if self.is_jetstream_consumer() { QueueSettings::OPEN_MAX.into() } else { 0 };
         let unsaved_count = unsaved_count.saturating_sub(uncounted);
         u64::from(self.settings.open_max).saturating_sub(self.pending.count_in(stream_partition) + unsaved_count)

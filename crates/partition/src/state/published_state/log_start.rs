@@ -13,8 +13,16 @@ impl PublishedState {
         self.first_offset(self.archived().as_deref(), view.log_start())
     }
 
+    /// The same with the messages that limits only hide.
+    pub(crate) fn stored_start(&self) -> Offset {
+        let shown = self.shown.lock();
+        let local_start = shown.view.as_ref().map_or(shown.log_start, LogView::log_start);
+        drop(shown);
+        start_of_tiers(self.archived().as_deref(), local_start)
+    }
+
     pub(super) fn first_offset(&self, archived: Option<&ArchivePointer>, local_start: Offset) -> Offset {
-        archived.map_or(local_start, |pointer| pointer.log_start(local_start)).max(self.visible_start())
+        start_of_tiers(archived, local_start).max(self.visible_start())
     }
 
     /// The limits of a JetStream stream hide the messages before this offset, although the files may still have them.
@@ -31,4 +39,8 @@ impl PublishedState {
     pub(crate) fn limit_visible_start(&self, log_end: Offset) {
         self.visible_start.fetch_min(log_end.get(), Ordering::Release);
     }
+}
+
+fn start_of_tiers(archived: Option<&ArchivePointer>, local_start: Offset) -> Offset {
+    archived.map_or(local_start, |pointer| pointer.log_start(local_start))
 }

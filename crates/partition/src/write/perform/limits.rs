@@ -122,6 +122,7 @@ impl Cycle<'_> {
             accepted.check_room(&settings, messages)?;
         }
         if !takes_new_subjects && !messages.iter().all(|message| accepted.has_subject(&message.subject, &held.index)) {
+            held.count_refusal();
             return Err(JetStreamRefusal::IndexFull.into());
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! The consumers as this server knows them: the cluster's queues, and those in its own memory.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -141,7 +141,8 @@ pub(crate) struct Consumers {
     parsed: Mutex<HashMap<u64, Arc<Consumer>>>,
     waiting_pulls: Arc<Mutex<HashMap<ConsumerId, u64>>>,
     /// The ids of the queues whose leaders may count messages as delivered that have not reached a client here.
-    pub(crate) with_lost_messages: Mutex<HashSet<u64>>,
+    /// Each has the number of such losses.
+    pub(crate) with_lost_messages: Mutex<HashMap<u64, u64>>,
 }
 
 impl Consumers {
@@ -202,7 +203,7 @@ impl Consumers {
         let queues = self.broker.queues().consumers("$JS/");
         let all = HashMap::<_, _>::from_iter(queues.iter().filter_map(|it| Some((it.id, self.of_queue(it)?))));
         self.parsed.lock().retain(|id, _| all.contains_key(id));
-        self.with_lost_messages.lock().retain(|id| all.contains_key(id));
+        self.with_lost_messages.lock().retain(|id, _| all.contains_key(id));
         for orphan in self.in_memory().iter().filter(|consumer| !self.has_stream(consumer)) {
             self.remove_from_memory(orphan);
         }
@@ -264,6 +265,11 @@ impl Consumers {
             all.remove(&consumer.queue_name);
             memory.changed.notify_waiters();
         }
+    }
+
+    /// Messages of this queue may count as delivered, although they have not reached a client here.
+    pub(crate) fn note_lost_messages(&self, queue: u64) {
+        *self.with_lost_messages.lock().entry(queue).or_default() += 1;
     }
 
     /// How many pulls wait for a consumer on this server.

@@ -227,12 +227,13 @@ impl Feed {
         let broker = self.service.broker.clone();
         let queues = broker.queues();
         let deliveries = queues.take_for_consumer(&request, limits(count), Duration::ZERO).await;
-        if deliveries.is_err() {
-            self.service.consumers.with_lost_messages.lock().insert(queue.id);
-        }
-        for delivery in deliveries.map_err(unavailable)? {
+        let lost = |reason: String| {
+            self.service.consumers.note_lost_messages(queue.id);
+            TakeError::Unavailable(reason)
+        };
+        for delivery in deliveries.map_err(|error| lost(error.to_string()))? {
             for (record, consumer_seq) in delivery.batch.records().zip(delivery.serial..) {
-                let record = record.map_err(unavailable)?;
+                let record = record.map_err(|error| lost(error.to_string()))?;
                 taken.messages.push(Outgoing { record, deliveries: delivery.tries, consumer_seq, pending: 0 });
             }
         }
@@ -310,13 +311,15 @@ impl Feed {
         }
         let with_lost_messages = &self.service.consumers.with_lost_messages;
         let id = request.request().0.id;
-        if self.consumer.config.ack_policy == AckPolicy::All && with_lost_messages.lock().contains(&id) {
+        let loss_count = with_lost_messages.lock().get(&id).copied();
+        if self.consumer.config.ack_policy == AckPolicy::All && loss_count.is_some() {
             let mut verdicts = Vec::new();
             add_verdict(&mut verdicts, &self.consumer, Offset::ZERO..Offset::MAX, Verdict::Release);
             if settle(&self.service, request, &verdicts).await.iter().any(|result| result.is_in_doubt) {
                 return Err(unavailable("its leader has not taken back the lost messages"));
             }
-            with_lost_messages.lock().remove(&id);
+            // Another task may have lost more meanwhile.
+            with_lost_messages.lock().retain(|queue, count| (*queue, Some(*count)) != (id, loss_count));
         }
         Ok(())
     }
@@ -384,7 +387,7 @@ impl Feed {
             }
             self.service.begin(async move {
                 if settle(&service, &request, &verdicts).await.iter().any(|it| it.is_in_doubt) && gives_back {
-                    service.consumers.with_lost_messages.lock().insert(request.request().0.id);
+                    service.consumers.note_lost_messages(request.request().0.id);
                 }
                 drop(unanswered);
             });

@@ -37,7 +37,7 @@ mod unfinished;
 mod violation;
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -46,6 +46,7 @@ use liftbridge_boxed::boxed;
 use liftbridge_broker::Broker;
 use liftbridge_gate::{Gate, Protocol};
 use thiserror::Error;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -93,8 +94,10 @@ pub struct Endpoint {
     config: EndpointConfig,
     gate: Gate,
     address: SocketAddr,
-    /// `None` = clients are being served already.
+    /// `None` = clients are being served already, or it has no socket.
     listener: Option<TcpListener>,
+    /// Set once it serves clients.
+    acceptor: Option<Arc<Acceptor>>,
     dispatch: Dispatch,
     terms: Arc<CurrentTerms>,
     rules: Arc<ConnectionRules>,
@@ -112,6 +115,15 @@ impl Endpoint {
         let failed = |error| EndpointError { address: config.address.clone(), error };
         let listener = TcpListener::bind(&config.address).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
+        Ok(Self { listener: Some(listener), ..Self::at(address, config, gate) })
+    }
+
+    /// An endpoint whose clients all come through [`Self::serve_local`].
+    pub fn without_socket(config: EndpointConfig, gate: Gate) -> Self {
+        Self::at(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), config, gate)
+    }
+
+    fn at(address: SocketAddr, config: EndpointConfig, gate: Gate) -> Self {
         let own_url = config.advertised.as_ref().map(|advertised| Arc::from(advertised.text(address)));
         let terms = Info::new(&config, address, ConnectUrls::new(own_url.clone()));
         let terms = Arc::new(CurrentTerms::new(&config, terms));
@@ -136,7 +148,7 @@ impl Endpoint {
             cut: CancellationToken::new(),
             readers: TaskTracker::new(),
         });
-        Ok(Self { config, gate, address, listener: Some(listener), dispatch, terms, rules, tasks })
+        Self { config, gate, address, listener: None, acceptor: None, dispatch, terms, rules, tasks }
     }
 
     /// The address that the endpoint listens on.
@@ -157,7 +169,9 @@ impl Endpoint {
     /// Begins to accept clients. They are told the server's id and the cluster's id. Each client's messages go to
     /// its own sink. Does nothing when called a second time.
     pub fn serve(&mut self, server_id: &str, cluster_id: &str, sink: SinkFactory) {
-        let Some(listener) = self.listener.take() else { return };
+        if self.acceptor.is_some() {
+            return;
+        }
         let limits = self.config.limits;
         self.terms.change(|terms| {
             terms.info.call(server_id, cluster_id);
@@ -180,7 +194,17 @@ impl Endpoint {
             client_count: AtomicU64::new(0),
             slow_told: LogThrottle::default(),
         };
-        self.tasks.spawn(Arc::new(acceptor).run(listener, self.tasks.clone()));
+        let acceptor = self.acceptor.insert(Arc::new(acceptor));
+        if let Some(listener) = self.listener.take() {
+            self.tasks.spawn(Arc::clone(acceptor).run(listener, self.tasks.clone()));
+        }
+    }
+
+    /// Serves a client in this process, with all rights. Before [`Self::serve`], it closes the connection.
+    pub async fn serve_local(&self, stream: impl AsyncRead + AsyncWrite + Unpin) {
+        if let Some(acceptor) = &self.acceptor {
+            acceptor.serve_local(stream, self.address).await;
+        }
     }
 
     /// Sends clients to other servers whenever this broker has lost its cluster, until the endpoint stops.

@@ -2,6 +2,7 @@
 //!
 //! The accept loop never waits for a client.
 
+use std::fmt;
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -45,6 +46,12 @@ pub(crate) struct Acceptor {
     pub(crate) client_count: AtomicU64,
     /// Limits how often slow clients are logged.
     pub(crate) slow_told: LogThrottle,
+}
+
+impl fmt::Debug for Acceptor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Acceptor").field("limits", &self.limits).finish_non_exhaustive()
+    }
 }
 
 /// A client that has a permit.
@@ -132,6 +139,18 @@ impl Acceptor {
                     debug!(%address, %error, "TLS handshake with a NATS client failed");
                 }
             },
+        }
+    }
+
+    pub(crate) async fn serve_local(&self, mut stream: impl AsyncRead + AsyncWrite + Unpin, address: SocketAddr) {
+        let id = self.client_count.fetch_add(1, Ordering::Relaxed) + 1;
+        let terms = self.terms.subscribe();
+        let gate = &self.session.gate;
+        let info = terms.known().info.line(id, address, gate);
+        if self.greet(&mut stream, &info).await {
+            let client = Arc::new(Client::new(id, address, Outbox::new(self.limits.pending_bytes_max, &self.budget)));
+            let connection = ConnectionInfo { protocol: Protocol::Nats, transport: Transport::Local };
+            self.serve(stream, gate.visit(connection), client, terms).await;
         }
     }
 

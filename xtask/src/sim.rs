@@ -19,6 +19,9 @@ pub(crate) enum World {
     Federation,
     /// A cluster with MQTT's clients.
     Mqtt,
+    /// A cluster with JetStream's clients.
+    #[value(name = "jetstream")]
+    JetStream,
     /// Each, in turn.
     #[value(alias = "both")]
     All,
@@ -31,6 +34,7 @@ impl World {
             Self::Cluster => "cluster",
             Self::Federation => "federation",
             Self::Mqtt => "mqtt",
+            Self::JetStream => "jetstream",
             Self::All => "all",
         }
     }

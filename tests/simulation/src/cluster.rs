@@ -17,6 +17,7 @@ mod excuse;
 mod fault;
 mod federation;
 mod files;
+mod jetstream;
 mod medium;
 mod member;
 mod mqtt;
@@ -37,5 +38,6 @@ mod words;
 mod world;
 
 pub use fault::ClusterFault;
+pub use jetstream::JetStreamFault;
 pub use mqtt::MqttFault;
-pub use run::{run_cluster, run_federation, run_mqtt};
+pub use run::{run_cluster, run_federation, run_jetstream, run_mqtt};

@@ -16,6 +16,8 @@ pub enum WorldKind {
     Federation,
     /// A cluster with MQTT's clients.
     Mqtt,
+    /// A cluster with JetStream's clients.
+    JetStream,
 }
 
 impl WorldKind {
@@ -26,6 +28,7 @@ impl WorldKind {
             Self::Cluster => "cluster",
             Self::Federation => "federation",
             Self::Mqtt => "mqtt",
+            Self::JetStream => "jetstream",
         }
     }
 }

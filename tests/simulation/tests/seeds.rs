@@ -223,12 +223,13 @@ const CALM_SEEDS: RangeInclusive<u64> = 3..=6;
 
 /// A run with MQTT's clients and no accidents.
 fn run_calm_mqtt(seed: u64, arguments: &[&str]) -> Output {
-    run_mqtt(seed, 0, arguments)
+    run_one("mqtt", seed, 0, arguments)
 }
 
-fn run_mqtt(seed: u64, steps: u64, arguments: &[&str]) -> Output {
+fn run_one(world: &str, seed: u64, steps: u64, arguments: &[&str]) -> Output {
     let mut sim = Command::new(env!("CARGO_BIN_EXE_sim"));
-    sim.args(["--world", "one-mqtt", "--seed", &seed.to_string(), "--steps", &steps.to_string()]).args(arguments);
+    sim.args(["--world", &format!("one-{world}"), "--seed", &seed.to_string(), "--steps", &steps.to_string()])
+        .args(arguments);
     sim.output().expect("cargo has built it")
 }
 
@@ -275,17 +276,71 @@ fn each_planted_fault_breaks_its_rule_about_mqtt() {
 #[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
 fn a_planted_value_that_goes_back_breaks_its_rule() {
     let is_caught = |seed| {
-        let output = run_mqtt(seed, 100, &["--fault", "ValueGoesBack"]);
+        let output = run_one("mqtt", seed, 100, &["--fault", "ValueGoesBack"]);
         !output.status.success() && String::from_utf8_lossy(&output.stderr).contains("after the retained")
     };
     assert!((3..=30).any(is_caught));
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
+fn no_seed_with_jetstream_breaks_a_rule() {
+    let sum = check_world("jetstream", 0, 6);
+    for (name, least) in [
+        ("JetStream messages acknowledged", 250),
+        ("JetStream messages refused", 30),
+        ("JetStream messages sent again", 10),
+        ("JetStream gets", 200),
+        ("JetStream gets of removed messages", 10),
+        ("JetStream descriptions", 20),
+        ("JetStream deliveries", 300),
+        ("JetStream redeliveries", 10),
+        ("JetStream acks confirmed", 150),
+        ("JetStream ordered deliveries", 300),
+        ("JetStream consumers in a calm cluster", 3),
+        ("JetStream indexes rebuilt", 4),
+        ("JetStream starts with a file of the index", 3),
+        ("JetStream starts without a file of the index", 3),
+        ("JetStream messages that must be kept", 150),
+        ("leaderships", 100),
+    ] {
+        assert!(sum.count(name) >= least, "the runs reach too few of `{name}`:\n{sum}");
+    }
+    assert!(sum.count("partitions given up") * 10 <= sum.count("partitions"), "too much is excused:\n{sum}");
+}
+
+#[test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
+fn each_planted_fault_breaks_its_rule_about_jetstream() {
+    for (fault, expected) in [
+        ("WrongSequence", "is acknowledged as sequence"),
+        ("FalseRefusal", "is refused, but stored"),
+        ("LostHeader", "comes back as"),
+        ("SecretPurge", "is gone without a limit or a purge"),
+        ("LostDelivery", "never gets sequence"),
+        ("Reordering", "out of order"),
+        ("FalseConfirmation", "after its ack"),
+        ("WrongCount", "and a scan finds"),
+        ("NonePending", "are said to follow"),
+        ("LostPurge", "or removed up to"),
+        ("ForgetfulRestart", "the rebuilt index has"),
+        ("Gap", "an ordered consumer skips"),
+        ("Repetition", "an ordered consumer gets sequence"),
+    ] {
+        let is_caught = |seed| {
+            let output = run_one("jetstream", seed, 0, &["--fault", fault]);
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(expected)
+        };
+        assert!(CALM_SEEDS.into_iter().any(is_caught), "{fault} is not caught in the seeds {CALM_SEEDS:?}");
+    }
+    assert_eq!(check_steps("jetstream", *CALM_SEEDS.start(), 1, 0).count("JetStream indexes rebuilt"), 1);
+}
+
+#[test]
 #[cfg(target_os = "linux")] // Other systems have another source of random bytes.
 #[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
 fn a_seed_is_one_run_of_whole_servers() {
-    for world in ["cluster", "federation", "mqtt"] {
+    for world in ["cluster", "federation", "mqtt", "jetstream"] {
         assert_eq!(check_world(world, 1, 1), check_world(world, 1, 1));
     }
 }

@@ -13,6 +13,7 @@ mod decided_ends;
 mod decisions;
 mod durable;
 mod groups;
+pub(super) mod jetstream;
 mod last_copies;
 mod leaders;
 mod limits;
@@ -67,10 +68,17 @@ pub(super) use tombstones::{DeletedKeys, TombstoneCounts};
 pub(super) use transactions::Transactions;
 pub(super) use watermark::Watermarks;
 
+use super::excuse::Excuse;
 use super::words::{PartitionKey, key_of};
 
 /// `Err` = the text of a broken rule.
 pub(super) type Verdict = Result<(), String>;
+
+/// A rule about the history `H` of a whole run, and the circumstances in which it need not hold.
+pub(super) struct Rule<H> {
+    pub(super) check: fn(&H) -> Verdict,
+    pub(super) excuses: &'static [Excuse],
+}
 
 /// A partition that a consumer group reads.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

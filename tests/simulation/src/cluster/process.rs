@@ -8,6 +8,7 @@ mod hung_disk;
 mod kafka;
 mod keyed;
 mod mqtt;
+mod nats;
 mod publishing;
 mod queueing;
 mod reading;
@@ -150,8 +151,7 @@ impl Process {
         let parts = Arc::new(Parts { number, clock, outbox, peers, witness, client: Mutex::default() });
         let (tasks, (stop, stopped), of_main) = (Tasks::new(time.now), oneshot::channel(), Arc::clone(&parts));
         tasks.spawn(async move {
-            let mqtt = settings.mqtt_config().map(MqttListener::without_socket);
-            let reason = of_main.run(config, mqtt, linked, stopped).await.unwrap_or_else(|reason| reason);
+            let reason = of_main.run(config, settings, linked, stopped).await.unwrap_or_else(|reason| reason);
             of_main.outbox.say(Said::Ended { is_removed: is_removal(&reason), reason });
         });
         Self { tasks, parts, holds_level, hung_disk: None, stop: Some(stop), replicas: BTreeMap::new() }
@@ -286,10 +286,11 @@ impl Parts {
     async fn run(
         &self,
         config: BrokerConfig,
-        mut mqtt: Option<MqttListener>,
+        settings: Settings,
         linked: Option<Linked>,
         stopped: oneshot::Receiver<()>,
     ) -> Result<String, String> {
+        let mut mqtt = settings.mqtt_config().map(MqttListener::without_socket);
         let outbox = self.outbox.clone();
         let observe = move |applied: &Applied| outbox.say(Said::Applied(applied.clone()));
         let has_kafka_listener = config.has_kafka_listener;
@@ -318,6 +319,7 @@ impl Parts {
                 tokio::spawn(Arc::clone(&links).run());
             }
             *self.client.lock() = Some(Client {
+                nats: settings.has_jetstream.then(|| Arc::new(nats::start_endpoint(&broker, gate.clone()))),
                 links,
                 probe,
                 broker,

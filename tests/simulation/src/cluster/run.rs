@@ -6,8 +6,9 @@ use parking_lot::Mutex;
 
 use super::fault::ClusterFault;
 use super::federation::Federation;
+use super::jetstream::JetStreamFault;
 use super::mqtt::MqttFault;
-use super::world::{MqttWorld, World};
+use super::world::{JetStreamWorld, MqttWorld, World};
 use crate::run::{Failure, WorldKind};
 use crate::summary::Summary;
 use crate::trace::Trace;
@@ -50,6 +51,14 @@ pub fn run_federation(seed: u64, steps: u64) -> Result<Summary, Failure> {
 /// See [`run_cluster`].
 pub fn run_mqtt(seed: u64, steps: u64, fault: Option<MqttFault>) -> Result<Summary, Failure> {
     run(MqttWorld::new(seed).with_fault(fault), WorldKind::Mqtt, seed, steps)
+}
+
+/// The same for a cluster with JetStream's clients.
+///
+/// # Errors
+/// See [`run_cluster`].
+pub fn run_jetstream(seed: u64, steps: u64, fault: Option<JetStreamFault>) -> Result<Summary, Failure> {
+    run(JetStreamWorld::new(seed).with_fault(fault), WorldKind::JetStream, seed, steps)
 }
 
 fn run(mut world: impl Simulated, kind: WorldKind, seed: u64, steps: u64) -> Result<Summary, Failure> {

@@ -63,6 +63,7 @@ pub(super) struct Settings {
     pub(super) repeating: Repeating,
     pub(super) racks: Option<Racks>,
     pub(super) has_mqtt: bool,
+    pub(super) has_jetstream: bool,
 }
 
 /// The racks of a world, and how many of its servers vote.
@@ -184,6 +185,7 @@ impl Settings {
             has_kafka_listener: true,
             racks: None,
             has_mqtt: false,
+            has_jetstream: false,
         }
     }
 
@@ -203,6 +205,12 @@ impl Settings {
         self.has_mqtt = true;
         // The topics get few messages, and retention must still overtake some sessions.
         self.messages_kept = self.messages_kept.and(Some(10));
+        self.repeating = Repeating { expects_offsets: false, ..Repeating::off() };
+    }
+
+    /// Gives the servers a NATS endpoint, and the usual memory for message ids.
+    pub(super) fn enable_jetstream(&mut self) {
+        self.has_jetstream = true;
         self.repeating = Repeating { expects_offsets: false, ..Repeating::off() };
     }
 

@@ -16,6 +16,7 @@ use liftbridge_replication::Message;
 use liftbridge_types::{BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionId, StreamId, StreamName};
 
 use super::checkers::{DeliveredMessage, Holding, Remainder, Sample, Version};
+use super::jetstream;
 use super::mqtt::is_mqtt_stream;
 use super::parcel::Receipt;
 use super::transactor::Acted;
@@ -66,12 +67,12 @@ pub(super) fn is_output(name: &str) -> bool {
     matches!(name, OUTPUT | COMPACTED_OUTPUT)
 }
 
-/// Whether this stream belongs to the servers, the transactional producers, the queue, the registry, MQTT, or a
-/// test of deletion.
+/// Whether this stream belongs to the servers, the transactional producers, the queue, the registry, MQTT,
+/// JetStream, or a test of deletion.
 pub(super) fn is_reserved(name: &str) -> bool {
     name.starts_with("__")
         || is_output(name)
-        || [DEAD_LETTERS, CHECKED, DELETIONS, LAST_COPY].contains(&name)
+        || [DEAD_LETTERS, CHECKED, DELETIONS, LAST_COPY, jetstream::STREAM].contains(&name)
         || is_mqtt_stream(name)
 }
 

@@ -18,12 +18,14 @@ mod handover;
 mod harmed_files;
 mod healing;
 mod hung_disk;
+mod jetstream;
 mod judging;
 mod last_copy;
 mod last_transactions;
 mod members;
 mod moves;
 mod mqtt;
+mod one_protocol;
 mod operator;
 mod planting;
 mod producer_judging;
@@ -67,6 +69,8 @@ use clocks::Clocks;
 use configuring::Configuring;
 use deleting::Deleting;
 use harmed_files::Harmed;
+use jetstream::Applications;
+pub(super) use jetstream::JetStreamWorld;
 use members::Members;
 use mqtt::Fleet;
 pub(super) use mqtt::MqttWorld;
@@ -126,6 +130,8 @@ pub(super) struct World {
     steps: u64,
     leaderless_steps: u64,
     lives: u64,
+    /// How often a replica has gone offline.
+    offline_count: u64,
     /// The server whose disk flips bits. There is only one, because two damaged copies may be all copies.
     rotten: Option<u64>,
     harmed: Option<Harmed>,
@@ -144,6 +150,7 @@ pub(super) struct World {
     consumers: Vec<Consumer>,
     members: Members,
     fleet: Fleet,
+    applications: Applications,
     producers: Producers,
     queueing: Queueing,
     registering: Registering,
@@ -210,6 +217,7 @@ impl Simulated for World {
             steps: 0,
             leaderless_steps: 0,
             lives: 0,
+            offline_count: 0,
             rotten: None,
             harmed: None,
             forgetful: None,
@@ -221,6 +229,7 @@ impl Simulated for World {
             consumers: consumers::all(),
             members: Members::of_seed(seed),
             fleet: Fleet::default(),
+            applications: Applications::default(),
             producers: Producers::default(),
             queueing: Queueing::of_seed(seed),
             registering: Registering::of_seed(seed),
@@ -342,6 +351,7 @@ impl World {
         self.let_transactors_work()?;
         self.let_queue_work()?;
         self.let_devices_work()?;
+        self.let_programs_work()?;
         self.let_deleter_work()?;
         self.use_registry()?;
         if self.steps > 0 && self.dice.percent(1) {
@@ -482,6 +492,7 @@ impl World {
         }
         self.producers.on_ended(number);
         self.fleet.on_ended(number);
+        self.applications.on_ended(number);
         self.network.drop_to(number, self.servers.keys().copied());
         self.rules.watermarks.forget(number);
         self.rules.agreed.forget(number);

@@ -12,18 +12,12 @@ pub(in crate::cluster) use history::{Delivery, Ending, History, StoredCopy, Subs
 pub(in crate::cluster) use isolation::{check_memory, check_not_delayed};
 pub(in crate::cluster) use tables::LATE_SAVE_MARK;
 
-use super::Verdict;
-use crate::cluster::excuse::Excuse::{self, RemovedGap, Rot, Unseen, WrongClock};
-
-/// A rule, and the circumstances in which it need not hold.
-pub(in crate::cluster) struct Rule {
-    pub(in crate::cluster) check: fn(&History) -> Verdict,
-    pub(in crate::cluster) excuses: &'static [Excuse],
-}
+use super::{Rule, Verdict};
+use crate::cluster::excuse::Excuse::{RemovedGap, Rot, Unseen, WrongClock};
 
 /// All rules except those about a stalled subscriber. A rotted log can make clients wait for ever, and a wrong clock
 /// ends the duplicate window early.
-pub(in crate::cluster) const RULES: &[Rule] = &[
+pub(in crate::cluster) const RULES: &[Rule<History>] = &[
     Rule { check: publishes::check_committed, excuses: &[Unseen] },
     Rule { check: publishes::check_stored_once, excuses: &[WrongClock] },
     Rule { check: deliveries::check_complete, excuses: &[Rot, Unseen] },

@@ -9,6 +9,7 @@ use liftbridge_kafka::KafkaListener;
 use liftbridge_links::Links;
 use liftbridge_metadata_raft::Command;
 use liftbridge_mqtt::MqttService;
+use liftbridge_nats::Endpoint;
 
 use crate::cluster::medium::Witness;
 use crate::cluster::outbox::Outbox;
@@ -26,6 +27,7 @@ pub(in crate::cluster) struct Client {
     /// `None` on a server without a listener for Kafka's clients.
     pub(super) kafka: Option<Arc<KafkaListener>>,
     pub(super) mqtt: MqttService,
+    pub(super) nats: Option<Arc<Endpoint>>,
     pub(super) peers: Arc<Connections>,
     pub(super) witness: Arc<Witness>,
     pub(super) outbox: Outbox,

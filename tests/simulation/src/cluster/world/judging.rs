@@ -8,6 +8,7 @@ use liftbridge_types::{LeaderEpoch, Offset};
 use super::World;
 use super::clocks::AGE_MAX;
 use crate::cluster::checkers::{Contents, Offsets, Written, check_vouched, members};
+use crate::cluster::jetstream;
 use crate::cluster::mqtt::is_mqtt_stream;
 use crate::cluster::process::Process;
 use crate::cluster::replica::{Replica, is_irreconcilable};
@@ -47,7 +48,10 @@ impl World {
                 check_vouched(number, partition, vouching, end, durable_end)
             }
             Said::Committed { partition, end } => self.on_committed(number, partition, end),
-            Said::CommittedAtPowerCut { partition, end } => self.on_committed_at_power_cut(partition, end),
+            Said::CommittedAtPowerCut { partition, end } => {
+                self.note_jetstream_commit(partition, end);
+                self.on_committed_at_power_cut(partition, end)
+            }
             Said::Leads { partition, leadership } => {
                 // Retention may have run as the log was closed for a pause, where no removal is seen.
                 self.note_log_start(number, partition);
@@ -60,7 +64,7 @@ impl World {
                 }
                 self.rules.watermarks.on_closed(number, partition);
                 self.producers.on_ended(number);
-                self.fleet.offline_count += 1;
+                self.offline_count += 1;
                 Ok(())
             }
             Said::Vacated { partition } => {
@@ -126,6 +130,7 @@ impl World {
     fn on_committed(&mut self, number: u64, partition: PartitionKey, end: Offset) -> Result<(), String> {
         let is_news = end > self.rules.watermarks.highest(partition);
         let before = self.rules.watermarks.on_shown(number, partition, end)?;
+        self.note_jetstream_commit(partition, end);
         if before == Offset::ZERO {
             self.rules.decided_ends.on_opened(number, partition);
         }
@@ -153,6 +158,7 @@ impl World {
                 Some(CHECKED) => crate::cluster::checkers::Schemas::on_stored(&seen.value)?,
                 Some(DELETIONS) => self.rules.deleted_keys.on_committed(&seen, self.now),
                 Some(DEAD_LETTERS) => self.on_letter_stored(&seen)?,
+                Some(jetstream::STREAM) => self.on_jetstream_stored(&seen)?,
                 Some(name) if is_mqtt_stream(name) => self.on_mqtt_stored(partition, &seen)?,
                 Some(name) if is_output(name) => self.on_output_stored(partition, &seen)?,
                 _ => {}

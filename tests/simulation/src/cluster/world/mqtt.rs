@@ -12,7 +12,7 @@ use liftbridge_metadata_raft::{Command, CreateStream, ReplicaCount};
 use liftbridge_test_mqtt_client::Qos;
 use liftbridge_types::{Offset, SettingOverrides, StreamName, Subject, SyncPolicy};
 
-use super::{FOUNDING_MAX, Members, Queueing, Registering, Step, Transacting, World};
+use super::{FOUNDING_MAX, Step, World};
 use crate::cluster::accident::Accident;
 use crate::cluster::checkers::mqtt::History;
 use crate::cluster::checkers::{Change, Verdict};
@@ -36,8 +36,6 @@ pub(super) struct Fleet {
     /// The committed records that are in the history. Each replica shows them.
     seen: BTreeMap<PartitionKey, BTreeSet<Offset>>,
     late_saves: LateSaves,
-    /// How often a replica has gone offline.
-    pub(super) offline_count: u64,
     fault: Option<MqttFault>,
 }
 
@@ -59,18 +57,7 @@ impl MqttWorld {
 
 impl Simulated for MqttWorld {
     fn new(seed: u64) -> Self {
-        let mut world = World {
-            changes_access: false,
-            upgrade: None,
-            bucket: None,
-            consumers: Vec::new(),
-            deleting: Default::default(),
-            members: Members::default(),
-            queueing: Queueing::default(),
-            registering: Registering::default(),
-            transacting: Transacting::default(),
-            ..World::new(seed)
-        };
+        let mut world = World::without_clients(seed);
         world.servers.values_mut().for_each(|server| server.settings.enable_mqtt());
         Self(world)
     }
@@ -142,19 +129,12 @@ impl World {
         })
     }
 
-    /// The turns of the other worlds' clients go to MQTT's clients, to changes of leaders, and to repairs.
     fn disturb_fleet_or_cluster(&mut self) -> Step {
-        let accident = match Accident::roll(&mut self.dice) {
-            Accident::Publish => return Ok(self.let_sensors_measure()),
-            Accident::Read | Accident::DisturbConsumer => return Ok(self.disturb_device()),
-            Accident::Create | Accident::Delete => return Ok(self.add_late_subscriber()),
-            Accident::MoveGroup | Accident::Trim => Accident::MoveLeader,
-            Accident::UseBookmark => match self.roll_remedy() {
-                Accident::Create | Accident::Wait => Accident::MoveLeader,
-                remedy => remedy,
-            },
-            accident => accident,
-        };
-        Ok(format!("{accident:?}: {}", self.happen(accident)?))
+        Ok(match Accident::roll(&mut self.dice) {
+            Accident::Publish => self.let_sensors_measure(),
+            Accident::Read | Accident::DisturbConsumer => self.disturb_device(),
+            Accident::Create | Accident::Delete => self.add_late_subscriber(),
+            accident => self.disturb_cluster(accident)?,
+        })
     }
 }

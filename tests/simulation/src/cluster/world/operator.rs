@@ -9,6 +9,7 @@ use liftbridge_metadata_raft::{
 use liftbridge_types::{BrokerId, SettingOverrides, StreamName, StreamSetting};
 
 use super::{Step, World};
+use crate::cluster::jetstream;
 use crate::cluster::mqtt::TOPIC_STREAMS;
 use crate::cluster::words::{COMPACTED_OUTPUT, OUTPUT};
 
@@ -112,6 +113,9 @@ impl World {
     }
 
     pub(super) fn some_stream(&mut self) -> StreamName {
+        if self.applications.is_on() && self.dice.percent(50) {
+            return StreamName::new(jetstream::STREAM).expect("a legal name");
+        }
         if self.fleet.is_on() && self.dice.percent(50) {
             return StreamName::new(TOPIC_STREAMS[self.dice.index(TOPIC_STREAMS.len())]).expect("a legal name");
         }

@@ -9,6 +9,7 @@ use liftbridge_types::QueueOrder;
 use super::World;
 use crate::cluster::checkers::{DeliveredMessage, Exchange, Handle, Position, RETRY, Verdict};
 use crate::cluster::excuse::Excuse;
+use crate::cluster::jetstream::Durable;
 use crate::cluster::parcel::number_of;
 use crate::cluster::words::{DEAD_LETTERS, OPEN_MAX, OUTPUT, PartitionKey, QUEUES, QueueTold};
 use crate::read_back::Seen;
@@ -173,7 +174,8 @@ impl World {
         self.queueing.keys.insert(seen.key.clone());
         // The dead letter stream has the state of the replays.
         let has_state = |key: &PartitionKey| [OUTPUT, DEAD_LETTERS].contains(&self.stream_of(*key));
-        let partitions = self.rules.leaders.partitions().into_iter().filter(has_state).count();
+        let partitions = self.rules.leaders.partitions().into_iter().filter(has_state).count()
+            + if self.applications.is_on() { Durable::ALL.len() } else { 0 };
         // A head, and pages on both sides of a border.
         match self.queueing.keys.len() {
             count if count > 3 * partitions => Err(format!("`{QUEUES}` has {count} keys for {partitions} partitions")),

@@ -10,16 +10,12 @@ use crate::cluster::checkers::mqtt::{check_memory, check_not_delayed};
 use crate::cluster::excuse::Excuse;
 use crate::cluster::mqtt::{Device, MqttFault, Role};
 use crate::cluster::process::Process;
+use crate::cluster::world::one_protocol::SETTLING_MAX;
 
-const BEAT: Duration = Duration::from_millis(20);
-/// How long the clients may take to connect, to get their answers, and to catch up.
-const SETTLING_MAX: Duration = Duration::from_secs(90);
 /// After this time without a delivery, none is expected. It exceeds the servers' timeouts and pauses.
 const SILENCE_MAX: Duration = Duration::from_secs(25);
 /// The same in a run without accidents, where no server waits for a timeout.
 const CALM_SILENCE_MAX: Duration = Duration::from_secs(2);
-/// A cluster counts as calm after this time without a new leader. It is longer than the balancing delay.
-const CALM: Duration = Duration::from_secs(6);
 const BEATS_PER_JUDGEMENT: usize = 10;
 /// The backlog of a stalled subscriber is twice as large as the memory of a session.
 const BULK_MESSAGES: usize = 32;
@@ -59,30 +55,6 @@ impl World {
         Ok(())
     }
 
-    fn calm_beat(&mut self) -> Verdict {
-        self.beat(BEAT)?;
-        self.keep_running()
-    }
-
-    /// It grows when a fault that was planned earlier strikes after all.
-    fn upheaval_count(&self) -> u64 {
-        self.lives + self.rules.leaders.count() as u64 + self.fleet.offline_count
-    }
-
-    /// Lets automatic balancing finish. Each leader that it moves later would excuse the rules for a calm cluster.
-    fn await_calm(&mut self) -> Verdict {
-        let end = self.now + SETTLING_MAX;
-        let mut changed_at = self.now;
-        while self.now < end.min(changed_at + CALM) {
-            let before = self.upheaval_count();
-            self.calm_beat()?;
-            if self.upheaval_count() != before {
-                changed_at = self.now;
-            }
-        }
-        Ok(())
-    }
-
     fn settle_with_new_subscribers(&mut self) -> Verdict {
         self.add_device(Role::Subscriber(Qos::AtLeastOnce));
         self.add_device(Role::Visitor);
@@ -99,9 +71,8 @@ impl World {
             (0..BEATS_PER_JUDGEMENT).try_for_each(|_| self.calm_beat())?;
             let findings = self.judge_mqtt();
             let end = (began.max(self.fleet.history.last_event_at) + silence_max).min(began + SETTLING_MAX);
-            if self.now > end || findings.broken.is_empty() && findings.excused.is_empty() {
-                findings.excused.iter().for_each(|excuse| self.count(excuse.name()));
-                return if findings.broken.is_empty() { Ok(()) } else { Err(findings.broken.join("\n")) };
+            if self.now > end || findings.is_empty() {
+                return self.conclude(&findings);
             }
         }
     }

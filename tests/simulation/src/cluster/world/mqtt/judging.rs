@@ -15,14 +15,8 @@ use crate::cluster::mqtt::{DEFAULT_STREAM, MqttFault, is_mqtt_stream};
 use crate::cluster::parcel::number_of;
 use crate::cluster::server::Server;
 use crate::cluster::words::PartitionKey;
+use crate::cluster::world::one_protocol::Findings;
 use crate::read_back::Seen;
-
-/// The rules that do not hold at one moment.
-#[derive(Debug, Default)]
-pub(super) struct Findings {
-    pub(super) broken: Vec<String>,
-    pub(super) excused: Vec<Excuse>,
-}
 
 impl World {
     pub(in crate::cluster::world) fn on_mqtt_stored(&mut self, partition: PartitionKey, seen: &Seen) -> Verdict {
@@ -134,15 +128,7 @@ impl World {
 
     pub(super) fn judge_mqtt(&mut self) -> Findings {
         self.fleet.history.removed_to = self.fleet.seen.keys().map(|&key| (key, self.removed_to(key))).collect();
-        let mut findings = Findings::default();
-        for rule in RULES {
-            let Err(broken) = (rule.check)(&self.fleet.history) else { continue };
-            match [Excuse::GivenUp].iter().chain(rule.excuses).find(|excuse| self.applies_to_mqtt(**excuse)) {
-                Some(excuse) => findings.excused.push(*excuse),
-                None => findings.broken.push(broken),
-            }
-        }
-        findings
+        Findings::of(RULES, &self.fleet.history, |excuse| self.applies_to_mqtt(excuse))
     }
 }
 

@@ -141,8 +141,9 @@ pub(crate) struct Consumers {
     parsed: Mutex<HashMap<u64, Arc<Consumer>>>,
     waiting_pulls: Arc<Mutex<HashMap<ConsumerId, u64>>>,
     /// The ids of the queues whose leaders may count messages as delivered that have not reached a client here.
-    /// Each has the number of such losses.
-    pub(crate) with_lost_messages: Mutex<HashMap<u64, u64>>,
+    /// Each has the number of its last such loss among all on this server.
+    with_lost_messages: Mutex<HashMap<u64, u64>>,
+    loss_count: AtomicU64,
 }
 
 impl Consumers {
@@ -156,6 +157,7 @@ impl Consumers {
             parsed: Mutex::default(),
             waiting_pulls: Arc::default(),
             with_lost_messages: Mutex::default(),
+            loss_count: AtomicU64::new(0),
         }
     }
 
@@ -269,7 +271,20 @@ impl Consumers {
 
     /// Messages of this queue may count as delivered, although they have not reached a client here.
     pub(crate) fn note_lost_messages(&self, queue: u64) {
-        *self.with_lost_messages.lock().entry(queue).or_default() += 1;
+        self.with_lost_messages.lock().insert(queue, self.loss_count.fetch_add(1, Ordering::Relaxed));
+    }
+
+    /// The number of the last such loss of a queue.
+    pub(crate) fn last_loss(&self, queue: u64) -> Option<u64> {
+        self.with_lost_messages.lock().get(&queue).copied()
+    }
+
+    /// The leader has taken back the messages of this loss. Another task may have lost more meanwhile.
+    pub(crate) fn forget_loss(&self, queue: u64, loss: u64) {
+        let mut losses = self.with_lost_messages.lock();
+        if losses.get(&queue) == Some(&loss) {
+            losses.remove(&queue);
+        }
     }
 
     /// How many pulls wait for a consumer on this server.

@@ -309,17 +309,16 @@ impl Feed {
         if let Some(released) = self.released.take() {
             let _ = released.await;
         }
-        let with_lost_messages = &self.service.consumers.with_lost_messages;
         let id = request.request().0.id;
-        let loss_count = with_lost_messages.lock().get(&id).copied();
-        if self.consumer.config.ack_policy == AckPolicy::All && loss_count.is_some() {
+        if self.consumer.config.ack_policy == AckPolicy::All
+            && let Some(loss) = self.service.consumers.last_loss(id)
+        {
             let mut verdicts = Vec::new();
             add_verdict(&mut verdicts, &self.consumer, Offset::ZERO..Offset::MAX, Verdict::Release);
             if settle(&self.service, request, &verdicts).await.iter().any(|result| result.is_in_doubt) {
                 return Err(unavailable("its leader has not taken back the lost messages"));
             }
-            // Another task may have lost more meanwhile.
-            with_lost_messages.lock().retain(|queue, count| (*queue, Some(*count)) != (id, loss_count));
+            self.service.consumers.forget_loss(id, loss);
         }
         Ok(())
     }

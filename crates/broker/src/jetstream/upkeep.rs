@@ -20,6 +20,8 @@ const INTERVAL: Duration = Duration::from_millis(200);
 const TRIM_BYTES_MIN: u64 = 16 * 1024 * 1024;
 /// How often trims are considered, and the entries of idle indexes are freed.
 const TRIM_INTERVAL: Duration = Duration::from_secs(10);
+/// In one of this many rounds a stream is trimmed however little it hides. That also makes up for a failed trim.
+const ROUNDS_PER_FULL_TRIM: u64 = 30;
 
 /// Runs until the node is gone.
 pub(crate) async fn keep_indexes(node: Weak<Node>) {
@@ -28,6 +30,7 @@ pub(crate) async fn keep_indexes(node: Weak<Node>) {
     // For each stream, the bytes that were hidden at its last trim.
     let mut trimmed_bytes = BTreeMap::<StreamId, u64>::new();
     let mut trimmed_at = Instant::now();
+    let mut round = 0;
     loop {
         if trimmed_bytes.is_empty() && progress.beyond(seen).await.is_none() {
             return;
@@ -41,11 +44,14 @@ pub(crate) async fn keep_indexes(node: Weak<Node>) {
         let is_trim_due = trimmed_at.elapsed() >= TRIM_INTERVAL;
         if is_trim_due {
             trimmed_at = Instant::now();
+            round += 1;
         }
         for (id, trimmed) in &mut trimmed_bytes {
             refresh(&broker, *id);
             if is_trim_due {
-                maybe_trim(&broker, *id, trimmed);
+                // The streams take turns, so that their trims do not reach the metadata together.
+                let is_its_turn = round % ROUNDS_PER_FULL_TRIM == id.get() % ROUNDS_PER_FULL_TRIM;
+                maybe_trim(&broker, *id, trimmed, if is_its_turn { 0 } else { TRIM_BYTES_MIN });
             }
             tokio::task::consume_budget().await;
         }
@@ -63,7 +69,7 @@ fn refresh(broker: &Broker, stream: StreamId) {
     }
 }
 
-fn maybe_trim(broker: &Broker, stream: StreamId, trimmed_bytes: &mut u64) {
+fn maybe_trim(broker: &Broker, stream: StreamId, trimmed_bytes: &mut u64, bytes_min: u64) {
     let Some(replica) = broker.node.replicas.streams.replica(stream, Default::default()) else { return };
     // A long search of one stream must not hold up the others.
     let looking = tokio::task::unconstrained(replica.with_index(SubjectIndex::hidden_bytes));
@@ -72,12 +78,12 @@ fn maybe_trim(broker: &Broker, stream: StreamId, trimmed_bytes: &mut u64) {
     tokio::spawn(async move { tidied.tidy_index().await });
     // An index that was rebuilt counts from 0 again.
     *trimmed_bytes = hidden_bytes.min(*trimmed_bytes);
-    if hidden_bytes - *trimmed_bytes >= TRIM_BYTES_MIN && replica.status().leads {
+    if hidden_bytes - *trimmed_bytes >= bytes_min && replica.has_hidden_messages() && replica.status().leads {
         *trimmed_bytes = hidden_bytes;
         let broker = Broker::of(Arc::clone(&broker.node));
         tokio::spawn(async move {
             if let Err(reason) = broker.jetstream().store_start(stream).await {
-                tracing::debug!(stream = %replica.route().stream, %reason, "hidden messages stay on the disk for now");
+                tracing::debug!(stream = %replica.route().stream, %reason, "hidden messages stay on the disk");
             }
         });
     }

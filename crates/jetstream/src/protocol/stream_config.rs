@@ -253,7 +253,7 @@ impl StreamConfig {
 
         let mut topic_configs = own.to_configs(&json::write(self));
         topic_configs.set(TopicConfigs::LISTENS, "false");
-        // Retention removes whole segments. It must remove only those that the exact limits hide anyway.
+        // A mirror has no exact limits. Retention by count bounds it instead, and must keep what its source shows.
         topic_configs.set(TopicConfigs::MESSAGES_RULE, TopicConfigs::AT_LEAST);
         SettingOverrides {
             topic_configs,

@@ -39,6 +39,11 @@ impl Partition {
         indexing.reading.try_lock().is_ok() && matches!(self.next_lack(indexing, readable_end(&seen)), Ok(Some(_)))
     }
 
+    /// Whether the disk or the archive has messages that the stream's limits hide.
+    pub fn has_hidden_messages(&self) -> bool {
+        self.published_state().visible_start() > self.published_state().stored_start()
+    }
+
     /// Takes a short look at the index as it is. `None` if there is none. Commits of the partition wait meanwhile.
     pub async fn with_index<T>(&self, look: impl FnOnce(&SubjectIndex) -> T) -> Option<T> {
         let indexing = self.context.indexing.get()?;

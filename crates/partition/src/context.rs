@@ -65,9 +65,9 @@ impl PartitionContext {
     }
 
     /// The metadata says that the messages before this offset are removed.
-    pub(crate) fn note_trimmed(&self, start: Offset) {
+    pub(crate) fn note_purged(&self, start: Offset) {
         if let Some(indexing) = self.indexing.get() {
-            indexing.note_trimmed(start);
+            indexing.note_purged(start);
         }
     }
 

@@ -217,7 +217,7 @@ impl Partition {
         assignment: Assignment,
         incarnation: Option<BrokerIncarnation>,
     ) -> Completion {
-        self.context.note_trimmed(assignment.trimmed_to);
+        self.context.note_purged(assignment.purged_to);
         self.command(Command::Assign(Box::new(assignment), incarnation))
     }
 

@@ -37,8 +37,10 @@ pub struct Assignment {
     pub majority_of: usize,
     /// The minimum of in-sync replicas for a commit. `None` means a majority of `majority_of`.
     pub in_sync_min: Option<u32>,
-    /// The start of the log after records were removed at a user's request. The removed records were committed.
+    /// The local log has no record before this offset. Those were committed, and are purged or only in the archive.
     pub trimmed_to: Offset,
+    /// The records before this offset are removed from all tiers.
+    pub purged_to: Offset,
     /// The leader epoch that began with the latest unclean election. That election has given up the committed records
     /// that its leader lacked.
     pub unclean_epoch: Option<LeaderEpoch>,
@@ -80,6 +82,7 @@ impl Assignment {
             majority_of: 1,
             in_sync_min: None,
             trimmed_to: Offset::ZERO,
+            purged_to: Offset::ZERO,
             unclean_epoch: None,
             lost_end: Offset::ZERO,
             given_up_end: Offset::ZERO,
@@ -158,6 +161,7 @@ mod tests {
             majority_of: count,
             in_sync_min,
             trimmed_to: Offset::ZERO,
+            purged_to: Offset::ZERO,
             unclean_epoch: None,
             lost_end: Offset::ZERO,
             given_up_end: Offset::ZERO,

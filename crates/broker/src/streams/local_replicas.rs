@@ -280,6 +280,7 @@ pub(crate) fn assignment(state: &ClusterState, stream: Option<&Stream>, agreed: 
         joined: agreed.joined.iter().map(joined).collect(),
         majority_of: agreed.majority_of,
         trimmed_to: agreed.local_start_min(),
+        purged_to: agreed.trimmed_to,
         unclean_epoch: agreed.unclean_epoch,
         lost_end: agreed.lost_end(),
         given_up_end: agreed.given_up_end,

@@ -3,8 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use liftbridge_commitlog::{CompactionOptions, LimitRule, LogOptions, RemovalRules, RetentionLimits};
-use liftbridge_types::JetStreamSettings;
-use liftbridge_types::{StreamSettings, TopicConfigs};
+use liftbridge_types::{JetStreamSettings, StreamSettings, TopicConfigs};
 
 use crate::server_resources::ServerResources;
 
@@ -53,10 +52,10 @@ impl ServerResources {
 pub fn retention_limits(settings: &StreamSettings) -> RetentionLimits {
     // A JetStream stream is trimmed by its exact limit. Retention would remove more, as it counts uncommitted messages.
     let configs = &settings.topic_configs;
-    let is_trimmed_by_count = JetStreamSettings::are_in(configs) && !configs.has_inflow();
+    let has_exact_limit = JetStreamSettings::are_in(configs) && !configs.has_inflow();
     RetentionLimits {
         bytes: settings.retention_max_bytes,
-        messages: settings.retention_max_messages.filter(|_| !is_trimmed_by_count),
+        messages: settings.retention_max_messages.filter(|_| !has_exact_limit),
         age: settings.retention_max_age,
     }
 }

@@ -35,7 +35,7 @@ impl PartitionHost {
             commit_lag: OnceLock::new(),
         });
         context.index_under(&spec.settings);
-        context.note_trimmed(spec.assignment.trimmed_to);
+        context.note_purged(spec.assignment.purged_to);
         let metadata = PartitionMetadata {
             assignment: spec.assignment,
             incarnation: spec.incarnation,

@@ -12,6 +12,7 @@
 //! ```
 
 use std::io;
+use std::time::Duration;
 
 use liftbridge_commitlog::{CommitLog, Damage, Storage, replace_file};
 use liftbridge_subject_index::SubjectIndex;
@@ -33,6 +34,8 @@ const BUSY_FACTOR: u64 = 4;
 /// An idle log writes it after its size, and after the bytes between two checkpoints divided by this. Fewer are read
 /// faster than a file is synced.
 const IDLE_DIVISOR: u64 = 128;
+/// How long a write waits for a search of the index.
+const INDEX_WAIT: Duration = Duration::from_millis(50);
 
 /// What the file of one open log has. All is 0 if there is none.
 #[derive(Debug, Default)]
@@ -40,9 +43,17 @@ pub(crate) struct IndexFile {
     bytes: u64,
     start: Offset,
     end: Offset,
+    /// Whether an outdated file had to go without a new one.
+    is_missing: bool,
 }
 
 impl IndexFile {
+    const MISSING: Self = Self { bytes: 0, start: Offset::ZERO, end: Offset::ZERO, is_missing: true };
+
+    fn of(index: &SubjectIndex, bytes: u64) -> Self {
+        Self { bytes, start: index.start(), end: index.end(), is_missing: false }
+    }
+
     /// Gives the partition the stored index, if that fits the log which was just shown to readers.
     pub(crate) fn restore(context: &PartitionContext, log: &CommitLog, damaged: &Damage) -> Self {
         let Some(indexing) = context.indexing.get() else { return Self::default() };
@@ -54,7 +65,7 @@ impl IndexFile {
         };
         match stored {
             Ok(stored) => {
-                let file = Self { bytes, start: stored.index.start(), end: stored.index.end() };
+                let file = Self::of(&stored.index, bytes);
                 let seen = context.published_state.seen();
                 indexing.restore(stored, &settings, context.indexed_log(&log.view(), seen.generation, file.end));
                 file
@@ -71,7 +82,8 @@ impl IndexFile {
     /// Whether the index of a busy log has gained so much that the file should be written.
     pub(crate) fn is_due(&self, context: &PartitionContext) -> bool {
         let interval = context.server.log_options.checkpoint_interval_bytes.max(self.bytes);
-        lasting_index(context).is_some_and(|held| held.unsaved_bytes >= interval.saturating_mul(BUSY_FACTOR))
+        lasting_index(context, Duration::ZERO)
+            .is_some_and(|held| held.unsaved_bytes >= interval.saturating_mul(BUSY_FACTOR))
     }
 
     /// Brings the file of a parked log up to date, if that is worth a sync.
@@ -79,8 +91,10 @@ impl IndexFile {
         // The subjects of purged messages must not stay on the disk.
         let has_removed_messages = self.bytes > 0 && self.start < context.published_state.stored_start();
         let interval = (context.server.log_options.checkpoint_interval_bytes / IDLE_DIVISOR).max(self.bytes);
-        match lasting_index(context).map(|held| held.unsaved_bytes) {
-            Some(unsaved_bytes) if has_removed_messages || unsaved_bytes > interval => self.write(context, log),
+        match lasting_index(context, INDEX_WAIT).map(|held| held.unsaved_bytes) {
+            Some(unsaved_bytes) if has_removed_messages || self.is_missing || unsaved_bytes > interval => {
+                self.write(context, log)
+            }
             None if has_removed_messages => self.remove(context),
             _ => {}
         }
@@ -88,7 +102,7 @@ impl IndexFile {
 
     /// Call this after a checkpoint, because the next start must find the indexed records as committed.
     pub(crate) fn write(&mut self, context: &PartitionContext, log: &CommitLog) {
-        let Some((indexing, mut held)) = context.indexing.get().zip(lasting_index(context)) else { return };
+        let Some((indexing, mut held)) = context.indexing.get().zip(lasting_index(context, INDEX_WAIT)) else { return };
         // After a failure, the next attempt also waits for as many new bytes.
         held.unsaved_bytes = 0;
         let index = &held.index;
@@ -96,10 +110,10 @@ impl IndexFile {
         let mut body = head.map(u64::to_le_bytes).concat();
         body.extend(limits_as_bytes(&indexing.settings()));
         index.write_summary(&mut body);
-        *self = Self { bytes: body.len() as u64, start: index.start(), end: index.end() };
+        *self = Self::of(index, body.len() as u64);
         drop(held);
         if !write_or_remove(context, &body) {
-            *self = Self::default();
+            *self = Self::MISSING;
         }
     }
 
@@ -110,8 +124,8 @@ impl IndexFile {
         }
     }
 
-    fn remove(&mut self, context: &PartitionContext) {
-        *self = Self::default();
+    pub(crate) fn remove(&mut self, context: &PartitionContext) {
+        *self = Self::MISSING;
         remove(context);
     }
 }
@@ -154,8 +168,8 @@ fn parse(body: &[u8], settings: &JetStreamSettings, log: &CommitLog, damaged: &D
     Ok(StoredIndex { visible_start: Offset::new(u64::from_le_bytes(*visible_start)).min(index.start()), index })
 }
 
-fn lasting_index(context: &PartitionContext) -> Option<MappedMutexGuard<'_, HeldIndex>> {
-    context.indexing.get()?.lasting(&context.published_state)
+fn lasting_index(context: &PartitionContext, wait: Duration) -> Option<MappedMutexGuard<'_, HeldIndex>> {
+    context.indexing.get()?.lasting(&context.published_state, wait)
 }
 
 fn epoch_before(log: &CommitLog, end: Offset) -> u64 {

@@ -39,7 +39,7 @@ pub(crate) struct Indexing {
     /// Whether the index has more memory than its share.
     is_full: AtomicBool,
     /// The cluster has removed the messages before this offset, although a full disk may keep the log from that.
-    trimmed_to: AtomicU64,
+    purged_to: AtomicU64,
     /// Earlier limits have hidden the messages before this offset.
     hidden_by_other_limits: AtomicU64,
     /// Held by the one task that reads for the index.
@@ -98,7 +98,7 @@ impl Indexing {
             settings: RwLock::new(Arc::new(settings)),
             held: Mutex::default(),
             is_full: AtomicBool::new(false),
-            trimmed_to: AtomicU64::new(0),
+            purged_to: AtomicU64::new(0),
             hidden_by_other_limits: AtomicU64::new(0),
             reading: tokio::sync::Mutex::default(),
             turns: Arc::default(),
@@ -139,8 +139,8 @@ impl Indexing {
         hidden_end > 0 && hidden_end > state.stored_start().get()
     }
 
-    pub(crate) fn note_trimmed(&self, start: Offset) {
-        self.trimmed_to.fetch_max(start.get(), Ordering::Relaxed);
+    pub(crate) fn note_purged(&self, start: Offset) {
+        self.purged_to.fetch_max(start.get(), Ordering::Relaxed);
     }
 
     pub(crate) fn is_full(&self) -> bool {
@@ -157,9 +157,9 @@ impl Indexing {
         MutexGuard::try_map(self.held.lock(), Option::as_mut).ok()
     }
 
-    /// The index, if it is not in use and would still be right after a restart.
-    pub(crate) fn lasting(&self, state: &PublishedState) -> Option<MappedMutexGuard<'_, HeldIndex>> {
-        let held = MutexGuard::try_map(self.held.try_lock()?, Option::as_mut).ok()?;
+    /// The index, if it would still be right after a restart, and no search has it for longer than `wait`.
+    pub(crate) fn lasting(&self, state: &PublishedState, wait: Duration) -> Option<MappedMutexGuard<'_, HeldIndex>> {
+        let held = MutexGuard::try_map(self.held.try_lock_for(wait)?, Option::as_mut).ok()?;
         let is_of_this_log = held.generation == state.seen().generation;
         (is_of_this_log && !self.is_doubtful(state) && held.index.damaged().next().is_none()).then_some(held)
     }
@@ -185,7 +185,7 @@ impl Indexing {
     ) -> MappedMutexGuard<'a, HeldIndex> {
         MutexGuard::map(held, |held| {
             self.drop_if_doubtful(held, log.state);
-            // The start goes back when this server learns that the archive has the messages before its files.
+            // The start goes back, for example, when this server learns that the archive has earlier messages.
             let start = log.state.log_start(log.view);
             held.take_if(|held| held.generation != log.generation || start < held.index.start());
             held.get_or_insert_with(|| self.hold(SubjectIndex::new(start), log))
@@ -200,7 +200,7 @@ impl Indexing {
     /// Takes in what the log has removed, and hides what is beyond the limits. `None` if the index is up to date then.
     pub(crate) fn advance(&self, held: &mut HeldIndex, log: IndexedLog<'_>) -> Option<Lack> {
         let index = &mut held.index;
-        log.state.show_visible_start(Offset::new(self.trimmed_to.load(Ordering::Relaxed)).min(log.end));
+        log.state.show_visible_start(Offset::new(self.purged_to.load(Ordering::Relaxed)).min(log.end));
         // A clock that is far ahead must not hide messages, because a trim would then delete them.
         let now = log.server.clock.is_confirmed().then(|| log.server.now());
         let lack = match index.remove_before(log.state.log_start(log.view)) {

@@ -171,19 +171,20 @@ impl OpenLog {
         Ok(())
     }
 
-    /// The subject index of a JetStream stream begins anew if it has a message from this offset on.
-    fn forget_indexed_from(&mut self, offset: Offset) {
+    /// The log no longer has the messages from this offset on, and will use their offsets again.
+    fn forget_indexed_from(&mut self, end: Offset) {
         if let Some(indexing) = self.context.indexing.get() {
-            indexing.forget_from(offset);
-            self.context.published_state.limit_visible_start(offset);
-            self.index_file.forget_from(&self.context, offset);
+            indexing.forget_from(end);
+            self.context.published_state.limit_visible_start(end);
+            self.index_file.forget_from(&self.context, end);
         }
     }
 
     /// Call this before messages are given up. Then they are not counted, and can be published again with their ids.
     pub(crate) fn forget_lost_ids(&mut self, lost: &Damage) -> Result<(), AppendError> {
-        if let Some(first) = lost.first() {
-            self.forget_indexed_from(first.start);
+        if let Some((indexing, first)) = self.context.indexing.get().zip(lost.first()) {
+            indexing.forget_from(first.start);
+            self.index_file.remove(&self.context);
         }
         self.producers.forget_lost_ids(lost, &mut self.log, &mut self.damaged)
     }

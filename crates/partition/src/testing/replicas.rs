@@ -81,6 +81,7 @@ impl Replicas {
             joined: Vec::new(),
             majority_of: volumes.len(),
             trimmed_to: Offset::ZERO,
+            purged_to: Offset::ZERO,
             unclean_epoch: None,
             lost_end: Offset::ZERO,
             given_up_end: Offset::ZERO,

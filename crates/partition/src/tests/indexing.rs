@@ -154,7 +154,7 @@ async fn a_purge_holds_although_the_log_cannot_be_trimmed() {
         answer.await.unwrap().unwrap();
     }
     volume.exhaust_files(Some(0));
-    let assignment = Assignment { trimmed_to: Offset::new(4), ..partition.assignment() };
+    let assignment = Assignment { trimmed_to: Offset::new(4), purged_to: Offset::new(4), ..partition.assignment() };
     partition.set_assignment(assignment, None).await;
     assert_eq!(partition.published_state().stored_start().get(), 0);
     assert_eq!(refreshed_count(&partition).await, Some(1));

@@ -258,6 +258,7 @@ mod tests {
             joined: Vec::new(),
             majority_of: replicas.len(),
             trimmed_to: Offset::ZERO,
+            purged_to: Offset::ZERO,
             unclean_epoch: None,
             lost_end: Offset::ZERO,
             given_up_end: Offset::ZERO,

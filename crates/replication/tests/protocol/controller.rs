@@ -41,6 +41,7 @@ impl Controller {
             joined: Vec::new(),
             majority_of: brokers,
             trimmed_to: Offset::ZERO,
+            purged_to: Offset::ZERO,
             unclean_epoch: None,
             lost_end: Offset::ZERO,
             given_up_end: Offset::ZERO,

@@ -315,6 +315,7 @@ fn each_planted_fault_breaks_its_rule_about_jetstream() {
     for (fault, expected) in [
         ("WrongSequence", "is acknowledged as sequence"),
         ("FalseRefusal", "is refused, but stored"),
+        ("DoublePublish", "is stored twice"),
         ("LostHeader", "comes back as"),
         ("SecretPurge", "is gone without a limit or a purge"),
         ("LostDelivery", "never gets sequence"),

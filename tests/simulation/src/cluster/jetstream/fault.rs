@@ -7,6 +7,8 @@ pub enum JetStreamFault {
     WrongSequence,
     /// The wire turns the ack of a publish into "no responders".
     FalseRefusal,
+    /// The wire doubles the messages without headers.
+    DoublePublish,
     /// The wire drops the second value of a repeated header.
     LostHeader,
     /// The stream is purged without the knowledge of the rules.
@@ -32,9 +34,10 @@ pub enum JetStreamFault {
 }
 
 impl JetStreamFault {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 14] = [
         Self::WrongSequence,
         Self::FalseRefusal,
+        Self::DoublePublish,
         Self::LostHeader,
         Self::SecretPurge,
         Self::LostDelivery,

@@ -77,6 +77,10 @@ impl Wire {
             let content = Content::without_headers(inbox, "");
             return self.arrived.push(Incoming { subscription: "answers".to_owned(), reply: None, content });
         }
+        let is_plain_publish = reply.is_some() && content.subject.starts_with("orders.") && content.headers.is_empty();
+        if self.fault == Some(JetStreamFault::DoublePublish) && is_plain_publish {
+            self.publish(content.clone(), None);
+        }
         if self.fault == Some(JetStreamFault::LostHeader) {
             content.headers = content.headers.replace("Tag: b\r\n", "");
         }

@@ -5,7 +5,6 @@ use std::time::Duration;
 use liftbridge_commitlog::Volume as _;
 
 use super::World;
-use super::programs::OPERATOR;
 use crate::cluster::checkers::Verdict;
 use crate::cluster::checkers::jetstream::{StreamState, check_rebuilt};
 use crate::cluster::excuse::Excuse;
@@ -132,7 +131,9 @@ impl World {
             self.applications.history.removals.removable_sequence = known;
         }
         for sequence in last.saturating_sub(GETS_MAX) + 1..=last {
-            self.applications.programs[OPERATOR].ask(Request::Get { sequence });
+            if !self.insist_on(&Request::Get { sequence })? {
+                break;
+            }
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use crate::cluster::excuse::Excuse;
 use crate::cluster::jetstream::{Program, Request, Turn, Wire};
 use crate::cluster::world::one_protocol::SETTLING_MAX;
 
-pub(super) const OPERATOR: usize = 0;
+const OPERATOR: usize = 0;
 const PUBLISHERS: [usize; 2] = [1, 2];
 /// The longest time for which a client is frozen, or a server takes a vanished one for connected.
 const ABSENCE_MAX: Duration = Duration::from_secs(4);

@@ -21,7 +21,7 @@ pub enum JetStreamRefusal {
     #[error("the index of subjects is full: use fewer subjects, or raise `limits.subjects.bytes`")]
     IndexFull,
     /// The message has to be compared with the index, which does not know the whole log yet.
-    #[error("the index of subjects is being rebuilt: publish again later")]
+    #[error("the index of subjects is being rebuilt, or waits for a repair: publish again later")]
     IndexNotReady,
     /// The message has a time to live. The index would go on counting it after that.
     #[error(

@@ -18,7 +18,10 @@ impl LogMaintenance<'_> {
         let open = &mut self.replica.open;
         open.log.set_removal_rules(self.partition.context.server.removal_rules(self.settings));
         let trimmed = begin_at(&mut open.log, (&mut open.producers, &mut open.damaged), start);
-        self.replica.open.parked = false;
+        // No parking is planned for an idle log.
+        if std::mem::take(&mut open.parked) {
+            open.rest_index();
+        }
         self.replica.follow_log_start();
         self.tolerate_shortage(trimmed)
     }

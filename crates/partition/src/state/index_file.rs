@@ -88,13 +88,19 @@ impl IndexFile {
 
     /// Brings the file of a parked log up to date, if that is worth a sync.
     pub(crate) fn rest(&mut self, context: &PartitionContext, log: &CommitLog) {
+        let Some(indexing) = context.indexing.get() else { return };
+        let stored_start = context.published_state.stored_start();
         // The subjects of purged messages must not stay on the disk.
-        let has_removed_messages = self.bytes > 0 && self.start < context.published_state.stored_start();
+        let has_removed_messages = self.bytes > 0 && self.start < stored_start;
         let interval = (context.server.log_options.checkpoint_interval_bytes / IDLE_DIVISOR).max(self.bytes);
-        match lasting_index(context, INDEX_WAIT).map(|held| held.unsaved_bytes) {
-            Some(unsaved_bytes) if has_removed_messages || self.is_missing || unsaved_bytes > interval => {
-                self.write(context, log)
-            }
+        let unsaved_bytes = lasting_index(context, INDEX_WAIT).and_then(|mut held| {
+            let seen = context.published_state.seen();
+            let end = seen.decided.decided_end.min(log.high_watermark());
+            indexing.catch_up(&mut held, context.indexed_log(&log.view(), seen.generation, end));
+            (held.index.start() >= stored_start).then_some(held.unsaved_bytes)
+        });
+        match unsaved_bytes {
+            Some(bytes) if has_removed_messages || self.is_missing || bytes > interval => self.write(context, log),
             None if has_removed_messages => self.remove(context),
             _ => {}
         }

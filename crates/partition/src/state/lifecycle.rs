@@ -155,7 +155,9 @@ impl Turn<'_> {
     pub(crate) fn become_stopped(&mut self) {
         if let State::Open(replica) = &mut self.core.state {
             replica.resign(&PublishError::Stopped);
-            if !replica.open.parked {
+            if replica.open.parked {
+                replica.open.rest_index();
+            } else {
                 replica.close_cleanly();
             }
         }

@@ -203,9 +203,14 @@ impl OpenLog {
         Ok(())
     }
 
+    /// Stores the subject index of a log that has had no append since it was parked.
+    pub(crate) fn rest_index(&mut self) {
+        self.index_file.rest(&self.context, &self.log);
+    }
+
     /// Stores what is derived from a parked log, and frees the memory of producers and message ids.
     pub(crate) fn rest(&mut self, committed: Offset) -> Result<(), AppendError> {
-        self.index_file.rest(&self.context, &self.log);
+        self.rest_index();
         self.producers.rest(&mut self.log, &mut self.damaged, committed)
     }
 

@@ -56,6 +56,10 @@ fn file_of(volume: &MemoryVolume) -> Vec<u8> {
     content
 }
 
+fn has_plain_subject(volume: &MemoryVolume) -> bool {
+    file_of(volume).windows(SUBJECT.len()).any(|bytes| bytes == SUBJECT.as_bytes())
+}
+
 async fn refreshed_count(partition: &Arc<Partition>) -> Option<u64> {
     partition.refresh_index().await.unwrap();
     partition.with_index(SubjectIndex::count).await
@@ -66,8 +70,7 @@ async fn a_start_has_the_index_and_the_limits_without_reading_the_log() {
     let with_key = KeyRing::new(vec![MasterKey::new("key", &[7; 32]).unwrap()]).unwrap();
     for keys in [KeyRing::default(), with_key] {
         let volume = stopped_stream(&keys).await;
-        let shows_subject = file_of(&volume).windows(SUBJECT.len()).any(|bytes| bytes == SUBJECT.as_bytes());
-        assert_eq!(shows_subject, keys.is_empty());
+        assert_eq!(has_plain_subject(&volume), keys.is_empty());
 
         let (_node, partition) = start(&volume, &keys, Some(3));
         assert_eq!(partition.with_index(SubjectIndex::count).await, Some(3));
@@ -158,4 +161,25 @@ async fn a_purge_holds_although_the_log_cannot_be_trimmed() {
     partition.set_assignment(assignment, None).await;
     assert_eq!(partition.published_state().stored_start().get(), 0);
     assert_eq!(refreshed_count(&partition).await, Some(1));
+}
+
+#[tokio::test]
+async fn the_purge_of_an_idle_stream_takes_its_subjects_off_the_disk() {
+    let keys = KeyRing::default();
+    let volume = stopped_stream(&keys).await;
+    let (_node, partition) = start(&volume, &keys, Some(3));
+    let assignment = Assignment { trimmed_to: Offset::new(5), purged_to: Offset::new(5), ..partition.assignment() };
+    partition.set_assignment(assignment, None).await;
+    assert!(!has_plain_subject(&volume));
+}
+
+#[tokio::test]
+async fn a_stop_stores_an_index_that_was_rebuilt() {
+    let keys = KeyRing::default();
+    let volume = stopped_stream(&keys).await;
+    volume.directory(&spec(0).directory).remove("subjects").unwrap();
+    let (_node, partition) = start(&volume, &keys, Some(3));
+    partition.refresh_index().await.unwrap();
+    partition.shutdown().await;
+    assert!(has_plain_subject(&volume));
 }

@@ -167,11 +167,13 @@ fn each_planted_fault_breaks_its_rule() {
         ("EarlyTombstoneRemoval", "a deleted key returns"),
         ("UnreportedLinks", "still moves"),
     ] {
-        let mut sim = Command::new(env!("CARGO_BIN_EXE_sim"));
-        sim.args(["--world", "one-cluster", "--seed", "1", "--steps", "0", "--fault", fault]);
-        let output = sim.output().expect("cargo has built it");
-        let report = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && report.contains(expected), "{fault} is not caught:\n{report}");
+        let is_caught = |seed| {
+            let output = run_one("cluster", seed, 0, &["--fault", fault]);
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(expected)
+        };
+        // Unreported links move leaderships only in some outages, and the seed chooses the outage.
+        let seeds = if fault == "UnreportedLinks" { 6..=20 } else { 1..=1 };
+        assert!(seeds.clone().any(is_caught), "{fault} is not caught in the seeds {seeds:?}");
     }
     // Without a fault, the same seed passes the test of a wrong clock and wrong defaults.
     assert_eq!(check_steps("cluster", 1, 1, 0).count("restarts with the worst defaults and a wrong clock"), 1);
@@ -307,6 +309,13 @@ fn no_seed_with_jetstream_breaks_a_rule() {
         assert!(sum.count(name) >= least, "the runs reach too few of `{name}`:\n{sum}");
     }
     assert!(sum.count("partitions given up") * 10 <= sum.count("partitions"), "too much is excused:\n{sum}");
+}
+
+/// A push consumer once kept a processor busy in this seed, while the connection of its client was closing.
+#[test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
+fn a_closing_connection_keeps_no_consumer_busy() {
+    check_steps("jetstream", 9_010_936, 1, 100);
 }
 
 #[test]

@@ -208,6 +208,11 @@ impl Outbox {
         waiting.closed.is_some() || self.is_drained_at(waiting.bytes)
     }
 
+    /// Whether it takes no more output.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.waiting.lock().closed.is_some()
+    }
+
     /// Waits until it [is drained](Self::is_drained). Cancel safe.
     pub(crate) async fn until_drained(&self) {
         loop {

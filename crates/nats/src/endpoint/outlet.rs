@@ -53,8 +53,10 @@ impl Outlet {
 
     fn receivers(&mut self, subject: &str, group: Option<&str>, is_welcome: impl Fn(&Caller) -> bool) -> Receivers {
         let route = self.dispatcher.route(subject);
+        // A closing connection keeps its subscriptions until its client has read the rest, but takes no message.
+        let takes_messages = |it: &Subscription| !it.is_over() && !it.client.outbox.is_closed();
         let welcome = |all: &[Arc<Subscription>]| {
-            Vec::from_iter(all.iter().filter(|it| !it.is_over() && is_welcome(it.caller())).cloned())
+            Vec::from_iter(all.iter().filter(|it| takes_messages(it) && is_welcome(it.caller())).cloned())
         };
         let groups = route.queues.iter().filter(|queue| group.is_none_or(|group| *queue.name == *group));
         Receivers {

@@ -5,6 +5,7 @@ python versus.py PEER_FOLDER LIFTBRIDGE_FOLDER REPLICAS ROUNDS
 The first folder has `nats-server` and `nats`. The second has a release build of `liftbridged`.
 """
 
+import json
 import re
 import socket
 import statistics
@@ -39,7 +40,7 @@ def commands(side: str, programs: Path, folder: Path, clients: list[str]) -> lis
         data = folder / str(number)
         if side == OURS:
             text = f"listen: {free_address()}\nhttp.listen: {free_address()}\ndata.dir: {data}\n"
-            text += f"nats.embedded: true\nnats.listen: {client}\n"
+            text += f"nats.embedded: true\nnats.listen: {client}\nclustering.server.id: s{number}\n"
             if len(clients) > 1:
                 text += f"clustering.listen: {peer}\n" + (f"clustering.join: {peers[0]}\n" if number else "")
         else:
@@ -52,27 +53,38 @@ def commands(side: str, programs: Path, folder: Path, clients: list[str]) -> lis
     return all_commands
 
 
-def measure(side: str, nats: list[str | Path], replicas: str) -> dict[str, float]:
-    """The messages per second in each case, on a new stream."""
+def measure(side: str, nats_program: Path, clients: list[str]) -> dict[str, float]:
+    """The messages per second in each case, on a new stream with a replica on each server."""
 
-    def bench(*arguments: str, count: int) -> float:
-        command = [*nats, "bench", "js", *arguments, "--size", "256B", "--no-progress", "--msgs", str(count)]
-        output = subprocess.run(command, capture_output=True, text=True, check=True, timeout=120).stdout
-        return float(re.findall(r"([\d,]+) msgs/sec", output)[0].replace(",", ""))
+    def nats(address: str, *arguments: str, check: bool = True) -> subprocess.CompletedProcess[str]:
+        command: list[str | Path] = [nats_program, "--no-context", "--server", address, *arguments]
+        return subprocess.run(command, capture_output=True, text=True, check=check, timeout=120)
 
-    add = [*nats, "stream", "add", "benchstream", "--subjects", "bench", "--replicas", replicas, "--defaults"]
+    def bench(address: str, *arguments: str, count: int) -> float:
+        output = nats(address, "bench", "js", *arguments, "--size", "256B", "--no-progress", "--msgs", str(count))
+        return float(re.findall(r"([\d,]+) msgs/sec", output.stdout)[0].replace(",", ""))
+
+    add = ["stream", "add", "benchstream", "--subjects", "bench", "--replicas", str(len(clients)), "--defaults"]
     deadline = time.monotonic() + 60
-    while subprocess.run(add, capture_output=True, check=False).returncode:
+    while nats(clients[0], *add, check=False).returncode:
         assert time.monotonic() < deadline, f"{side} does not create the stream"
         time.sleep(0.2)
-    count = SYNCED_MESSAGES if side == SYNCING else MESSAGES
-    rates = {"publish asynchronously": bench("pub", "async", "bench", count=count)}
+    # Both sides are faster at the leader, so chance must not decide which server the client gets.
+    info = json.loads(nats(clients[0], "stream", "info", "benchstream", "--json").stdout)
+    leader_number = int(info["cluster"]["leader"].removeprefix("s")) if len(clients) > 1 else 0
+    leader = clients[leader_number]
+
+    count = SYNCED_MESSAGES if side == SYNCING and len(clients) == 1 else MESSAGES
+    rates = {"publish asynchronously": bench(leader, "pub", "async", "bench", count=count)}
     if side != SYNCING:
-        rates["pull with acks"] = bench("consume", count=MESSAGES)
-        rates["read in order"] = bench("ordered", count=MESSAGES)
+        rates["pull with acks"] = bench(leader, "consume", count=MESSAGES)
+        rates["read in order"] = bench(leader, "ordered", count=MESSAGES)
+    if side != SYNCING and len(clients) > 1:
+        follower = clients[leader_number - 1]
+        rates["publish asynchronously at a follower"] = bench(follower, "pub", "async", "bench", count=MESSAGES)
     if side != DEFAULT:
-        rates["publish one by one"] = bench("pub", "sync", "bench", count=SYNCED_MESSAGES)
-    subprocess.run([*nats, "stream", "rm", "benchstream", "--force"], capture_output=True, check=True)
+        rates["publish one by one"] = bench(leader, "pub", "sync", "bench", count=SYNCED_MESSAGES)
+    nats(leader, "stream", "rm", "benchstream", "--force")
     return rates
 
 
@@ -88,8 +100,7 @@ def main(peer_folder: str, own_folder: str, replicas: str, rounds: str) -> None:
                 stack.callback(server.kill)
         for _ in range(int(rounds)):
             for side, clients in addresses.items():
-                nats: list[str | Path] = [Path(peer_folder) / "nats", "--no-context", "--server", clients[0]]
-                for case, rate in measure(side, nats, replicas).items():
+                for case, rate in measure(side, Path(peer_folder) / "nats", clients).items():
                     rates[case, side].append(rate)
     for (case, side), theirs in rates.items():
         if side != OURS:

@@ -18,9 +18,9 @@ impl LogMaintenance<'_> {
         let open = &mut self.replica.open;
         open.log.set_removal_rules(self.partition.context.server.removal_rules(self.settings));
         let trimmed = begin_at(&mut open.log, (&mut open.producers, &mut open.damaged), start);
-        // No parking is planned for an idle log.
-        if std::mem::take(&mut open.parked) {
-            open.rest_index();
+        // Nothing else plans a parking for an idle log, which brings the file of its subject index up to date.
+        if std::mem::take(&mut open.parked) && open.context.indexing.get().is_some() {
+            self.partition.touch();
         }
         self.replica.follow_log_start();
         self.tolerate_shortage(trimmed)

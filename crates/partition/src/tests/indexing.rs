@@ -167,10 +167,15 @@ async fn a_purge_holds_although_the_log_cannot_be_trimmed() {
 async fn the_purge_of_an_idle_stream_takes_its_subjects_off_the_disk() {
     let keys = KeyRing::default();
     let volume = stopped_stream(&keys).await;
-    let (_node, partition) = start(&volume, &keys, Some(3));
-    let assignment = Assignment { trimmed_to: Offset::new(5), purged_to: Offset::new(5), ..partition.assignment() };
-    partition.set_assignment(assignment, None).await;
-    assert!(!has_plain_subject(&volume));
+    let (node, partition) = start(&volume, &keys, Some(3));
+    for (start, has_subject) in [(Offset::new(4), true), (Offset::new(5), false)] {
+        partition
+            .set_assignment(Assignment { trimmed_to: start, purged_to: start, ..partition.assignment() }, None)
+            .await;
+        node.advance(Duration::from_mins(1));
+        partition.settle().await;
+        assert_eq!(has_plain_subject(&volume), has_subject, "{start}");
+    }
 }
 
 #[tokio::test]

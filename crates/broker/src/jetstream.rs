@@ -197,13 +197,18 @@ impl JetStreamCalls<'_> {
     /// See [`Self::ask_index`]. Also when the cluster cannot commit the change.
     #[boxed]
     pub async fn store_start(self, id: StreamId) -> Result<(), JetStreamUnavailable> {
+        // The epoch comes first. If the leadership changes while the index is read, the trim is refused.
+        let local = self.node.replicas.streams.get_by_id(id);
+        let leader_epoch = local.and_then(|stream| Some(stream.partitions.first()?.leader_epoch()));
+        let leader_epoch = leader_epoch.ok_or_else(|| JetStreamUnavailable::because("the stream is deleted"))?;
         let start = self.ask_index(id, None, IndexEffort::Small, |index| Ok(index.start())).await?;
         let name = self.node.replicas.streams.get_by_id(id).map(|stream| stream.name.clone());
         let stream = name.and_then(|name| self.broker.agreed(name.as_str())).filter(|stream| stream.id == id);
         // What only the servers write to is trimmed with its source.
         let Some(stream) = stream.filter(|stream| !stream.overrides.topic_configs.has_inflow()) else { return Ok(()) };
         if stream.partitions.first().is_some_and(|partition| partition.trimmed_to < start) {
-            let trim = TrimPartition { partition: stream.name_of(PartitionId::default()), start };
+            let partition = stream.name_of(PartitionId::default());
+            let trim = TrimPartition { partition, start, leader_epoch: Some(leader_epoch) };
             let uncommitted = |_| JetStreamUnavailable::because("the cluster cannot commit a change now");
             self.broker.reach(Command::TrimPartition(trim)).await.map_err(uncommitted)?;
         }

@@ -65,6 +65,10 @@ impl Fetcher {
             return Ok(());
         }
         let partition = PartitionName { stream: agreed.name.clone(), stream_id: agreed.id, partition };
-        Ok(self.links.local().commit(Command::TrimPartition(TrimPartition { partition, start })).await?)
+        Ok(self
+            .links
+            .local()
+            .commit(Command::TrimPartition(TrimPartition { partition, start, leader_epoch: None }))
+            .await?)
     }
 }

@@ -15,6 +15,7 @@ mod operations;
 mod producers;
 mod repairs;
 mod replicas;
+mod trim;
 
 use std::collections::BTreeSet;
 use std::num::NonZero;
@@ -22,7 +23,7 @@ use std::time::Duration;
 
 use liftbridge_auth::AccessChange;
 use liftbridge_types::{
-    BrokerId, BrokerIncarnation, LeaderEpoch, Offset, PartitionEpoch, PartitionId, SchemaSettings, SettingDefinition,
+    BrokerId, BrokerIncarnation, LeaderEpoch, PartitionEpoch, PartitionId, SchemaSettings, SettingDefinition,
     SettingOverrides, StreamId, StreamName, StreamSetting, Subject, Timestamp, TopicConfigs,
 };
 
@@ -44,6 +45,7 @@ pub use operations::{FinalizeUpgrade, OPERATIONS_LEVEL, SetMaintenance};
 pub use producers::{ChosenNames, OpenProducer, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL, ReleaseProducerNames};
 pub use repairs::{MarkInternal, REPAIRS_LEVEL, ReportLoss};
 pub use replicas::{AssignReplicas, DrainBroker, SetReplicaCount};
+pub use trim::TrimPartition;
 
 /// The feature level from which a cluster may have rules, users and quotas.
 pub const ACCESS_LEVEL: u32 = 5;
@@ -210,6 +212,7 @@ impl Command {
             Self::AddPartitions(_) | Self::AdvertiseKafka(_) => KAFKA_LEVEL,
             Self::OpenProducer(OpenProducer { address: Some(_), .. }) | Self::ReleaseProducerNames(_) => OWNERS_LEVEL,
             Self::OpenProducer(_) => PRODUCERS_LEVEL,
+            Self::TrimPartition(TrimPartition { leader_epoch: Some(_), .. }) => JETSTREAM_LEVEL,
             Self::RegisterBroker(_)
             | Self::DeleteStream(_)
             | Self::PauseStream(_)
@@ -465,15 +468,6 @@ pub struct AlterStream {
     pub changes: SettingOverrides,
     /// The settings to remove, so that the server's configuration applies again.
     pub unset: Vec<StreamSetting>,
-}
-
-/// Removes all records before an offset, on every replica and whichever replica leads.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TrimPartition {
-    /// The partition.
-    pub partition: PartitionName,
-    /// The first offset to keep. Everything before it was committed when the client asked for this.
-    pub start: Offset,
 }
 
 /// Makes a replica the preferred leader. Another replica that leads gives the leadership to it as soon as it can

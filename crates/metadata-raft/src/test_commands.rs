@@ -137,7 +137,17 @@ pub(crate) fn delete(stream: &str) -> Command {
 }
 
 pub(crate) fn trim(stream: &str, id: u64, number: u32, start: u64) -> Command {
-    Command::TrimPartition(TrimPartition { partition: partition_name(stream, id, number), start: Offset::new(start) })
+    Command::TrimPartition(TrimPartition {
+        partition: partition_name(stream, id, number),
+        start: Offset::new(start),
+        leader_epoch: None,
+    })
+}
+
+/// The same trim as a leader asks for it.
+pub(crate) fn trim_under(leader_epoch: u64, trim: Command) -> Command {
+    let Command::TrimPartition(trim) = trim else { panic!("{trim:?} is no trim") };
+    Command::TrimPartition(TrimPartition { leader_epoch: Some(LeaderEpoch::new(leader_epoch)), ..trim })
 }
 
 pub(crate) fn pause(stream: &str, numbers: &[u32], resume_all: bool, nanos: i64) -> Command {
@@ -313,7 +323,7 @@ fn any_cluster_command() -> impl Strategy<Value = Command> {
             .prop_map(|(id, forced)| Command::RemoveBroker(RemoveBroker { id: broker(&id), forced })),
         (0..4u32).prop_map(Command::SetFeatureLevel),
         (partition(), any::<u64>()).prop_map(|(partition, start)| {
-            Command::TrimPartition(TrimPartition { partition, start: Offset::new(start) })
+            Command::TrimPartition(TrimPartition { partition, start: Offset::new(start), leader_epoch: None })
         }),
         (partition(), "[xyz]").prop_map(|(partition, leader)| {
             Command::PreferLeader(PreferLeader { partition, leader: broker(&leader) })

@@ -5711,6 +5711,9 @@ pub struct TrimPartitionCommand {
     pub partition: ::core::option::Option<PartitionName>,
     #[prost(uint64, tag = "2")]
     pub start: u64,
+    /// If set, the command holds only under this leadership. Needs feature level 27.
+    #[prost(uint64, optional, tag = "3")]
+    pub leader_epoch: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AlterStreamCommand {

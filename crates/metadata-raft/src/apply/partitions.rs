@@ -163,9 +163,13 @@ impl ClusterState {
     /// Makes a partition start at a later offset. An earlier offset changes nothing, because removed records do not
     /// come back.
     pub(crate) fn trim_partition(&mut self, command: &TrimPartition) -> Result<Vec<ClusterEvent>, Rejection> {
-        let TrimPartition { partition: name, start } = command;
-        if self.partition(name)?.trimmed_to >= *start {
+        let TrimPartition { partition: name, start, leader_epoch } = command;
+        let present = self.partition(name)?;
+        if present.trimmed_to >= *start {
             return Ok(Vec::new());
+        }
+        if leader_epoch.is_some_and(|epoch| epoch != present.leader_epoch) {
+            return Err(Rejection::Stale);
         }
         let stream = self.streams.get_mut(&name.stream).ok_or(Rejection::StreamNotFound)?;
         let partition = stream.partition_mut(name.partition).ok_or(Rejection::PartitionNotFound)?;

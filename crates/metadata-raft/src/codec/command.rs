@@ -72,10 +72,7 @@ pub(crate) fn encode_command(command: Command) -> Vec<u8> {
         Command::ReportCoordinator(command) => Wire::ReportCoordinator(groups::encode_report(&command)),
         Command::RecordActivity(is_recorded) => Wire::RecordActivity(is_recorded),
         Command::PassActivity(published) => Wire::PassActivity(published.get()),
-        Command::TrimPartition(TrimPartition { partition, start }) => {
-            let (partition, start) = (Some(encode_partition(&partition)), start.get());
-            Wire::TrimPartition(v1::TrimPartitionCommand { partition, start })
-        }
+        Command::TrimPartition(command) => Wire::TrimPartition(encode_trim(&command)),
         Command::PreferLeader(command) => Wire::PreferLeader(encode_preference(&command)),
         Command::AssignReplicas(command) => Wire::AssignReplicas(replicas::encode_assign(&command)),
         Command::SetReplicaCount(command) => Wire::SetReplicaCount(replicas::encode_count(&command)),
@@ -240,8 +237,14 @@ fn decode_access(wire: v1::AccessCommand) -> Result<AccessChange, DecodeError> {
     Ok(AccessChange::from_wire(wire.change.ok_or(DecodeError::UnknownKind { message: "change of access" })?)?)
 }
 
+fn encode_trim(TrimPartition { partition, start, leader_epoch }: &TrimPartition) -> v1::TrimPartitionCommand {
+    let leader_epoch = leader_epoch.map(LeaderEpoch::get);
+    v1::TrimPartitionCommand { partition: Some(encode_partition(partition)), start: start.get(), leader_epoch }
+}
+
 fn decode_trim(wire: v1::TrimPartitionCommand) -> Result<TrimPartition, DecodeError> {
-    Ok(TrimPartition { partition: decode_partition(wire.partition)?, start: Offset::new(wire.start) })
+    let leader_epoch = wire.leader_epoch.map(LeaderEpoch::new);
+    Ok(TrimPartition { partition: decode_partition(wire.partition)?, start: Offset::new(wire.start), leader_epoch })
 }
 
 fn encode_election(ElectUnclean { partition, to }: &ElectUnclean) -> v1::ElectUncleanCommand {

@@ -321,6 +321,19 @@ fn a_partition_begins_where_it_was_trimmed_to_and_never_earlier_again() {
 }
 
 #[test]
+fn the_trim_of_a_leader_holds_only_under_its_leadership() {
+    let mut state = ClusterState::founded("c".to_owned());
+    for (index, command) in (1..).zip([register("a"), create("s", 1, ReplicaCount::Exactly(1))]) {
+        state.apply(LogIndex::new(index), command).unwrap();
+    }
+    state.feature_level = crate::JETSTREAM_LEVEL;
+    let epoch = state.streams().get("s").unwrap().partitions[0].leader_epoch.get();
+    assert_eq!(state.apply(LogIndex::new(3), trim_under(epoch - 1, trim("s", 2, 0, 9))), Err(Rejection::Stale));
+    state.apply(LogIndex::new(4), trim_under(epoch, trim("s", 2, 0, 5))).unwrap();
+    assert_eq!(state.streams().get("s").unwrap().partitions[0].trimmed_to.get(), 5);
+}
+
+#[test]
 fn a_replica_is_no_longer_eligible_once_a_lower_minimum_lets_the_others_commit() {
     let mut cluster = Cluster::of(3);
     cluster.create("s", 1, 2);

@@ -6,7 +6,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use liftbridge_broker::Broker;
 use liftbridge_nats::{NatsMessage, Subscribers};
-use liftbridge_pool::{Pool, Purpose};
+use liftbridge_pool::{Pool, Purpose, SchedulerHandle};
 use rand::distr::{Alphanumeric, SampleString};
 use tokio_util::sync::CancellationToken;
 
@@ -53,7 +53,17 @@ impl Service {
         tokio::spawn(self.stopped.clone().run_until_cancelled_owned(task));
     }
 
-    /// The same, but the task runs up to its first wait before this returns. So such tasks begin in their order.
+    /// The same for the work of one client. However many such tasks a user has, they take only its turns.
+    pub(crate) fn spawn_for(&self, turns: Option<&SchedulerHandle>, task: impl Future<Output = ()> + Send + 'static) {
+        let task: BoxFuture<'static, ()> = Box::pin(task);
+        match turns {
+            Some(turns) => drop(tokio::spawn(turns.take(self.stopped.clone().run_until_cancelled_owned(task)))),
+            None => self.spawn(task),
+        }
+    }
+
+    /// Like [`Self::spawn`], but the task runs up to its first wait before this returns. So such tasks begin in
+    /// their order.
     pub(crate) fn begin(&self, task: impl Future<Output = ()> + Send + 'static) {
         let mut task: BoxFuture<'static, ()> = Box::pin(task);
         if tokio::task::unconstrained(&mut task).now_or_never().is_none() {

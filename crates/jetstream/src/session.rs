@@ -71,7 +71,7 @@ impl Session {
         let inbox = message.reply.map(str::to_owned);
         // A copy does not keep the connection's buffer in memory. One byte too many is enough for the refusal.
         let request = Bytes::copy_from_slice(&message.payload[..request_bytes]);
-        self.service.spawn(async move {
+        self.service.spawn_for(client.turns, async move {
             match (ApiSubject::parse(&subject), inbox.as_deref()) {
                 (ApiSubject::Call(call), inbox) => calling.answer(call, &request, inbox).await,
                 (ApiSubject::DirectGet { stream, subject }, Some(inbox)) => {

@@ -5,6 +5,7 @@ mod api_error;
 mod headers;
 
 use liftbridge_gate::Caller;
+use liftbridge_pool::SchedulerHandle;
 
 use crate::message_sink::{Published, Waiting};
 
@@ -32,6 +33,8 @@ pub struct ApiClient<'a> {
     pub caller: &'a Caller,
     /// Its permissions in the endpoint's own configuration.
     pub permissions: &'a std::sync::Arc<crate::endpoint::Permissions>,
+    /// Its share of the processors. `None` for a client in this process.
+    pub turns: Option<&'a SchedulerHandle>,
 }
 
 /// Whether a message on this subject is for the API. It then reaches no subscriber and no stream.

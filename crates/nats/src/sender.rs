@@ -5,6 +5,7 @@ use std::sync::Arc;
 use liftbridge_auth::{Action, Authorized};
 use liftbridge_broker::SubjectMessage;
 use liftbridge_gate::{Caller, Delay, Need, Pass};
+use liftbridge_pool::SchedulerHandle;
 
 use crate::endpoint::Permissions;
 use crate::message_sink::Forbidden;
@@ -16,13 +17,15 @@ pub struct Sender {
     pub(crate) permissions: Arc<Permissions>,
     /// What a quota makes the client wait before its next message.
     pub(crate) delay: Option<Delay>,
+    /// Its share of the processors, for the tasks that it starts.
+    pub(crate) turns: Option<SchedulerHandle>,
 }
 
 impl Sender {
     /// A client that has logged in at the gate, with its permissions at the endpoint.
     pub fn new(caller: &Caller, permissions: Arc<Permissions>) -> Self {
         let mut pass = caller.pass();
-        Self { delay: pass.first_delay(), pass, permissions }
+        Self { delay: pass.first_delay(), pass, permissions, turns: None }
     }
 
     pub(crate) fn caller(&self) -> &Caller {

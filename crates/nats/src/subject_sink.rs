@@ -138,7 +138,9 @@ impl MessageSink for SubjectSink {
     fn take(&mut self, sender: &mut Sender, published: Published<'_>) -> Result<Option<Waiting>, Forbidden> {
         if let Some(api) = self.api.as_mut().filter(|_| is_api_subject(published.subject)) {
             published.reply.map_or(Ok(()), |reply| sender.check_inbox(reply))?;
-            return Ok(api.take(ApiClient { caller: sender.caller(), permissions: &sender.permissions }, published));
+            let client =
+                ApiClient { caller: sender.caller(), permissions: &sender.permissions, turns: sender.turns.as_ref() };
+            return Ok(api.take(client, published));
         }
         if self.attached_servers.ask_on(published.subject) {
             published.reply.map_or(Ok(()), |reply| sender.check_answer(published.subject, reply))?;

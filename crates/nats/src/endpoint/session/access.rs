@@ -171,7 +171,8 @@ impl Session {
         let _ = self.client.key.set(self.key);
         self.client.outbox.belongs_to(caller.owner());
         self.subscriptions.share.belongs_to(caller.owner());
-        let sender = Sender::new(caller, Arc::clone(&admission.permissions));
+        let mut sender = Sender::new(caller, Arc::clone(&admission.permissions));
+        sender.turns = self.gate_session.place().map(|place| place.turns().clone());
         self.admitted = Some(Admitted { sender, admission, change: Some(next_change(&self.config.gate, caller)) });
         Ok(())
     }

@@ -1,5 +1,7 @@
 //! JetStream's API on real servers. `conformance/jetstream` has the tests with its own clients.
 
+use std::time::Duration;
+
 use async_nats::{Client, HeaderMap, Message};
 use futures_util::StreamExt as _;
 use liftbridge_tests::cluster::Cluster;
@@ -8,10 +10,13 @@ use liftbridge_tests::{damage, nats};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tokio::time::timeout;
 
 use crate::fixtures::directory_with;
 
 const LISTEN: &str = "nats: {embedded: true, listen: \"127.0.0.1:0\"}";
+/// A publish gets no answer if its leader dies while it is on its way.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 struct Api(Client);
 
@@ -20,12 +25,12 @@ impl Api {
         Self(nats::client(&server.nats.expect("it serves NATS clients").to_string()).await)
     }
 
-    /// Repeats a request while it finds no leader, as JetStream's clients do.
+    /// Repeats a request while it finds no leader or gets no answer, as JetStream's clients do.
     async fn ask(&self, subject: &str, headers: &HeaderMap, body: &str) -> Value {
         within(subject, async {
             loop {
                 let answer = self.0.request_with_headers(subject.to_owned(), headers.clone(), body.to_owned().into());
-                if let Ok(answer) = answer.await {
+                if let Ok(Ok(answer)) = timeout(ANSWER_TIMEOUT, answer).await {
                     let answer: Value = serde_json::from_slice(&answer.payload).unwrap();
                     if answer["error"]["err_code"] != 10008 {
                         return answer;

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use liftbridge_auth::{AccessMode, Action, Identity, Owner};
-use liftbridge_pool::{Claim, ConnectionLimiter, ConnectionLimits, ConnectionPermit, Pool, Purpose, Scheduled};
+use liftbridge_pool::{
+    Claim, ConnectionLimiter, ConnectionLimits, ConnectionPermit, Pool, Purpose, Scheduled, SchedulerHandle,
+};
 
 use crate::caller::Caller;
 use crate::connection_info::Protocol;
@@ -76,6 +78,11 @@ impl GateSession {
     /// The connection's permit from its listener.
     pub fn place(&self) -> Option<&ConnectionPermit> {
         self.resources().place.as_ref()
+    }
+
+    /// The turns that the connection's tasks take on the processors. `None` if it has no permit from a listener.
+    pub fn turns(&self) -> Option<SchedulerHandle> {
+        self.place().map(|place| place.turns().clone())
     }
 
     /// Whether the connection gets nothing but refusals, because a limit or a quota of connections is reached.

@@ -150,7 +150,7 @@ async fn answer(api: Arc<Api>, &(_, handler, known): &Route, request: Request) -
         return ([(header::ALLOW, allowed)], refusal).into_response();
     }
     let ((head, body), tasks) = (request.into_parts(), api.lifetime.tasks.clone());
-    let turns = head.extensions.get().and_then(GateSession::place).map(|place| place.turns().clone());
+    let turns = head.extensions.get().and_then(GateSession::turns);
     match handler {
         Handler::Publish(_) if head.method == Method::HEAD => publish::check(&api, &head).await.into_response(),
         Handler::Publish(format) => {

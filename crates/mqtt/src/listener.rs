@@ -65,7 +65,7 @@ impl MqttService {
         let service = self.clone();
         Box::pin(self.tasks.track_future(async move {
             let Some(context) = service.context.get() else { return };
-            let turns = gate_session.place().map(|place| place.turns().clone());
+            let turns = gate_session.turns();
             let serving = Box::pin(service.cut.run_until_cancelled(serve(Arc::clone(context), pipe, gate_session)));
             match turns {
                 Some(turns) => turns.take(serving).await,

@@ -172,7 +172,7 @@ impl Session {
         self.client.outbox.belongs_to(caller.owner());
         self.subscriptions.share.belongs_to(caller.owner());
         let mut sender = Sender::new(caller, Arc::clone(&admission.permissions));
-        sender.turns = self.gate_session.place().map(|place| place.turns().clone());
+        sender.turns = self.gate_session.turns();
         self.admitted = Some(Admitted { sender, admission, change: Some(next_change(&self.config.gate, caller)) });
         Ok(())
     }

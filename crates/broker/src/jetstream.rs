@@ -197,13 +197,12 @@ impl JetStreamCalls<'_> {
     /// See [`Self::ask_index`]. Also when the cluster cannot commit the change.
     #[boxed]
     pub async fn store_start(self, id: StreamId) -> Result<(), JetStreamUnavailable> {
+        let deleted = || JetStreamUnavailable::because("the stream is deleted");
+        let local = self.node.replicas.streams.get_by_id(id).ok_or_else(deleted)?;
         // The epoch comes first. If the leadership changes while the index is read, the trim is refused.
-        let local = self.node.replicas.streams.get_by_id(id);
-        let leader_epoch = local.and_then(|stream| Some(stream.partitions.first()?.leader_epoch()));
-        let leader_epoch = leader_epoch.ok_or_else(|| JetStreamUnavailable::because("the stream is deleted"))?;
+        let leader_epoch = local.partitions.first().ok_or_else(deleted)?.leader_epoch();
         let start = self.ask_index(id, None, IndexEffort::Small, |index| Ok(index.start())).await?;
-        let name = self.node.replicas.streams.get_by_id(id).map(|stream| stream.name.clone());
-        let stream = name.and_then(|name| self.broker.agreed(name.as_str())).filter(|stream| stream.id == id);
+        let stream = self.broker.agreed(local.name.as_str()).filter(|stream| stream.id == id);
         // What only the servers write to is trimmed with its source.
         let Some(stream) = stream.filter(|stream| !stream.overrides.topic_configs.has_inflow()) else { return Ok(()) };
         if stream.partitions.first().is_some_and(|partition| partition.trimmed_to < start) {

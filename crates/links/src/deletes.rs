@@ -65,10 +65,6 @@ impl Fetcher {
             return Ok(());
         }
         let partition = PartitionName { stream: agreed.name.clone(), stream_id: agreed.id, partition };
-        Ok(self
-            .links
-            .local()
-            .commit(Command::TrimPartition(TrimPartition { partition, start, leader_epoch: None }))
-            .await?)
+        Ok(self.links.local().commit(Command::TrimPartition(TrimPartition::new(partition, start))).await?)
     }
 }

@@ -137,11 +137,7 @@ pub(crate) fn delete(stream: &str) -> Command {
 }
 
 pub(crate) fn trim(stream: &str, id: u64, number: u32, start: u64) -> Command {
-    Command::TrimPartition(TrimPartition {
-        partition: partition_name(stream, id, number),
-        start: Offset::new(start),
-        leader_epoch: None,
-    })
+    Command::TrimPartition(TrimPartition::new(partition_name(stream, id, number), Offset::new(start)))
 }
 
 /// The same trim as a leader asks for it.
@@ -323,7 +319,7 @@ fn any_cluster_command() -> impl Strategy<Value = Command> {
             .prop_map(|(id, forced)| Command::RemoveBroker(RemoveBroker { id: broker(&id), forced })),
         (0..4u32).prop_map(Command::SetFeatureLevel),
         (partition(), any::<u64>()).prop_map(|(partition, start)| {
-            Command::TrimPartition(TrimPartition { partition, start: Offset::new(start), leader_epoch: None })
+            Command::TrimPartition(TrimPartition::new(partition, Offset::new(start)))
         }),
         (partition(), "[xyz]").prop_map(|(partition, leader)| {
             Command::PreferLeader(PreferLeader { partition, leader: broker(&leader) })

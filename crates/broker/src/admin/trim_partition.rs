@@ -49,7 +49,7 @@ impl AdminCalls<'_> {
         }
         let start = first_kept(&replica, before).await?;
         self.check_decided(&replica, start, client).await?;
-        let command = Command::TrimPartition(metadata::TrimPartition { partition, start, leader_epoch: None });
+        let command = Command::TrimPartition(metadata::TrimPartition::new(partition, start));
         self.broker.reach(command).await.map_err(refused)?;
         Ok(replica.status().log_start)
     }

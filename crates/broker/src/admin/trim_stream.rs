@@ -42,11 +42,7 @@ impl AdminCalls<'_> {
             if planned.to > planned.log.start {
                 let partition =
                     PartitionName { stream: stream.name.clone(), stream_id: stream.id, partition: planned.partition };
-                trims.push(self.broker.reach(Command::TrimPartition(TrimPartition {
-                    partition,
-                    start: planned.to,
-                    leader_epoch: None,
-                })));
+                trims.push(self.broker.reach(Command::TrimPartition(TrimPartition::new(partition, planned.to))));
             }
         }
         let trimmed: Result<(), _> = stream::iter(trims).buffer_unordered(TRIMS_AT_ONCE).try_collect().await;

@@ -102,11 +102,7 @@ impl AdminCalls<'_> {
                 return Err(ArchiveCallError::Refused(reason));
             }
             let partition = PartitionName { stream: local.name.clone(), stream_id: local.id, partition: id };
-            self.node
-                .member
-                .agreement
-                .reach(Command::TrimPartition(TrimPartition { partition, start, leader_epoch: None }))
-                .await?;
+            self.node.member.agreement.reach(Command::TrimPartition(TrimPartition::new(partition, start))).await?;
         }
         self.node.append_copies((&local.name, id), batches).await?;
         let (end, published) = (replica.status().log_end, replica.published_state());

@@ -121,9 +121,7 @@ impl Links {
     async fn remove_saved(&self, saved: &Stream, end: u64) -> Result<(), LinkError> {
         let stream = saved.agreed.name.clone();
         let partition = PartitionName { stream, stream_id: saved.agreed.id, partition: PartitionId::default() };
-        self.local()
-            .commit(Command::TrimPartition(TrimPartition { partition, start: Offset::new(end), leader_epoch: None }))
-            .await
+        self.local().commit(Command::TrimPartition(TrimPartition::new(partition, Offset::new(end)))).await
     }
 }
 

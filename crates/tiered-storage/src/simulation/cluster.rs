@@ -202,7 +202,7 @@ impl Cluster {
     pub(super) fn trim(&self, partition: usize) {
         let mut world = self.world.lock();
         let (start, partition) = (Offset::new(world.ends[partition] / 3), world.partition(partition).0);
-        world.apply(Command::TrimPartition(TrimPartition { partition, start, leader_epoch: None }));
+        world.apply(Command::TrimPartition(TrimPartition::new(partition, start)));
     }
 
     pub(super) fn note_backup(&self, name: String) {

@@ -322,11 +322,10 @@ fn a_partition_begins_where_it_was_trimmed_to_and_never_earlier_again() {
 
 #[test]
 fn the_trim_of_a_leader_holds_only_under_its_leadership() {
-    let mut state = ClusterState::founded("c".to_owned());
+    let mut state = ClusterState::founded_at("c".to_owned(), crate::JETSTREAM_LEVEL);
     for (index, command) in (1..).zip([register("a"), create("s", 1, ReplicaCount::Exactly(1))]) {
         state.apply(LogIndex::new(index), command).unwrap();
     }
-    state.feature_level = crate::JETSTREAM_LEVEL;
     let epoch = state.streams().get("s").unwrap().partitions[0].leader_epoch.get();
     assert_eq!(state.apply(LogIndex::new(3), trim_under(epoch - 1, trim("s", 2, 0, 9))), Err(Rejection::Stale));
     state.apply(LogIndex::new(4), trim_under(epoch, trim("s", 2, 0, 5))).unwrap();

@@ -116,6 +116,10 @@ fn golden_bytes_of_every_command() {
     );
     check_golden(Command::RebalanceReplicas, b"\x08\x01\xe0\x01\x01");
     check_golden(trim("s", 3, 1, 300), b"\x08\x01\xb2\x01\x0c\x0a\x07\x0a\x01s\x10\x03\x18\x01\x10\xac\x02");
+}
+
+#[test]
+fn golden_bytes_of_the_trim_of_a_leader() {
     check_golden(
         trim_under(7, trim("s", 3, 1, 300)),
         b"\x08\x01\xb2\x01\x0e\x0a\x07\x0a\x01s\x10\x03\x18\x01\x10\xac\x02\x18\x07",

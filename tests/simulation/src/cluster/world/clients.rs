@@ -220,7 +220,7 @@ impl World {
         let start = Offset::new(self.dice.below(end.get() + 1));
         let trimmed = self.trimmed.entry(key).or_default();
         *trimmed = start.max(*trimmed);
-        self.ask(Command::TrimPartition(TrimPartition { partition, start, leader_epoch: None }), None)
+        self.ask(Command::TrimPartition(TrimPartition::new(partition, start)), None)
     }
 
     /// Asks any server for a change of the metadata.

@@ -43,7 +43,7 @@ pub struct SubjectIndex {
     pub(crate) blocks: VecDeque<Block>,
     block_memory_bytes: usize,
     /// The ends of the blocks that have their entries, in the order in which they will lose them. The newest block is
-    /// not among them.
+    /// among them only after a load.
     loaded: VecDeque<Offset>,
     /// Offsets whose messages could not be read. They are not counted.
     damaged: Vec<Range<Offset>>,
@@ -382,6 +382,9 @@ impl SubjectIndex {
     }
 
     fn note_loaded(&mut self, block_end: Offset) {
+        // The newest block comes here when it is loaded, and again when it is full. Listed twice, it would lose its
+        // entries too early.
+        self.loaded.retain(|end| *end != block_end);
         self.loaded.push_back(block_end);
         if self.loaded.len() > LOADED_BLOCKS_MAX {
             self.drop_oldest_loaded();

@@ -154,6 +154,18 @@ fn a_search_stops_at_damaged_offsets() {
     assert_eq!(index.first_from(&filter, Offset::new(6)), Ok(None));
 }
 
+#[test]
+fn a_block_that_was_the_newest_stays_loaded_beside_another() {
+    let mut model = Model::default();
+    let publish = Step::Publish { subject: 0, bytes: 1, gap: 0 };
+    let filter = SubjectFilter(vec![Subject::new("a.1").unwrap()]);
+    (0..12).for_each(|_| model.apply(&publish));
+    model.apply(&Step::Restart);
+    model.ask(|index| index.first_from(&filter, Offset::new(9)));
+    model.apply(&publish);
+    assert_eq!(model.ask(|index| index.count_in(&filter, &(Offset::new(5)..Offset::new(10)))), 5);
+}
+
 proptest! {
     #[test]
     fn each_answer_equals_a_scan_of_the_visible_messages(steps in steps(), from in 0..100_u64, length in 0..100_u64) {

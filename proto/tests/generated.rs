@@ -24,6 +24,7 @@ fn generate(folder: &Path) -> Result<(), Box<dyn std::error::Error>> {
         "liftbridge/v1/queues.proto",
         "liftbridge/v1/schemas.proto",
         "liftbridge/v1/links.proto",
+        "liftbridge/v1/tables.proto",
     ];
     let mut ours = protox::compile(files, [env!("CARGO_MANIFEST_DIR")])?;
     let mut api = ours.clone();

@@ -20,6 +20,11 @@ impl<T> Authorized<T> {
         Self { request, owner: None }
     }
 
+    /// Wraps work that the server does for a user, whose right it has just asked the gate about.
+    pub fn on_behalf_of(request: T, owner: Option<&Owner>) -> Self {
+        Self { request, owner: owner.cloned() }
+    }
+
     /// Whose request it is. `None` for the server's own.
     pub fn owner(&self) -> Option<&Owner> {
         self.owner.as_ref()

@@ -3,6 +3,7 @@
 
 use std::fmt;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use liftbridge_auth::{AccessState, Action, Identity, Owner};
@@ -38,11 +39,20 @@ pub trait AccessFollower: Send + Sync {
     /// Whether a client may choose the subject against which a stream checks its messages.
     fn may_choose_subject(&self, client: &Identity, stream: &str) -> bool;
 
-    /// The owner of a queue as its store knows it now. The error says why nothing can be done for it.
-    fn principal_of(self: Arc<Self>, owner: QueueOwner) -> BoxFuture<'static, Result<Box<dyn Principal>, String>>;
+    /// The owner of a queue or a table as its store knows it now.
+    fn principal_of(self: Arc<Self>, owner: QueueOwner) -> BoxFuture<'static, Result<Box<dyn Principal>, AbsentOwner>>;
 }
 
-/// A user for whom the server copies messages. Each answer follows the rules and quotas of its moment.
+/// Why nothing can be done for an owner.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AbsentOwner {
+    /// It could no longer log in.
+    Removed,
+    /// Its store does not answer, for this reason.
+    Unknown(String),
+}
+
+/// A user for whom the server copies or converts messages. Each answer follows the rules and quotas of its moment.
 pub trait Principal: Send + Sync {
     /// Whose part of the pools the copies use.
     fn owner(&self) -> &Owner;
@@ -55,6 +65,12 @@ pub trait Principal: Send + Sync {
 
     /// Counts a copy for the quotas and the audit log, like a message of the user.
     fn count_copy(&self, stream: &str, bytes: usize);
+
+    /// Whether the user may read the schemas of a subject.
+    fn may_read_subject(&self, subject: &str) -> bool;
+
+    /// Counts bytes for the quota `fetch`. Returns how long the next read has to wait.
+    fn count_read(&self, bytes: usize) -> Duration;
 }
 
 /// What a server decides by.

@@ -30,7 +30,7 @@ impl Attention {
 pub struct AttentionItem {
     /// What it is about.
     pub kind: AttentionKind,
-    /// The server, link, queue or group. Empty for the other kinds.
+    /// The server, link, queue, group or table. Empty for the other kinds.
     pub name: String,
     /// What is wrong, as a whole sentence.
     pub text: String,
@@ -57,10 +57,12 @@ pub enum AttentionKind {
     KafkaGroup,
     /// The sessions of MQTT's clients.
     Mqtt,
+    /// An Iceberg table.
+    Table,
 }
 
 impl AttentionKind {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::Cluster,
         Self::Server,
         Self::Disk,
@@ -70,6 +72,7 @@ impl AttentionKind {
         Self::Group,
         Self::KafkaGroup,
         Self::Mqtt,
+        Self::Table,
     ];
 
     /// Its name in answers. Never change one.
@@ -84,6 +87,7 @@ impl AttentionKind {
             Self::Group => "group",
             Self::KafkaGroup => "kafka-group",
             Self::Mqtt => "mqtt",
+            Self::Table => "table",
         }
     }
 

@@ -71,6 +71,8 @@ handles! {
     jetstream: JetStreamCalls;
     /// What the MQTT listener and its operators ask of a broker.
     mqtt: MqttCalls;
+    /// What the operators, the readers and the writers of Iceberg tables ask of a broker.
+    tables: TableCalls;
     /// What operators ask of a broker: about streams, members, leaders, replicas and keys.
     admin: AdminCalls;
 }

@@ -11,6 +11,7 @@ mod not_agreed;
 mod producers;
 mod seek;
 mod start;
+mod tables;
 
 pub use administration::{
     AddPartitionsError, DiscardCopiesError, ElectLeaderError, ExplainError, MoveReplicasError, PreferLeaderError,
@@ -22,6 +23,7 @@ pub(crate) use not_agreed::NotAgreed;
 pub use producers::{DescribeProducersError, OpenProducerError};
 pub use seek::SeekError;
 pub use start::StartError;
+pub use tables::TableError;
 
 /// The cluster has not reached the feature level that a request needs.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

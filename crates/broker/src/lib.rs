@@ -17,6 +17,7 @@
 //! | `coordinators`, `group_state`, `queue_state` | the machines of the internal streams; the members of groups; queues at work |
 //! | `schema_state` | the copy of the registry, and compiled schemas |
 //! | `balancing_state` | the settings of balancing, and how long each server has been away |
+//! | `table_state` | the lags of the Iceberg tables that this server writes |
 //! | `mqtt_candidates` | the retained messages of MQTT's clients, on their way to their table |
 //! | `mqtt_connections` | the MQTT connections of this server, for other servers to end |
 //! | `node`, `broker` | the parts of one running broker, and the handle on them |
@@ -34,6 +35,7 @@
 //! | `access` | commits changes of rules, users and quotas, and tells the gate about them |
 //! | `inflows` | streams that the servers fill, and the one way of copied batches into them |
 //! | `links` | what links to other clusters need: agreed state, positions of groups, questions to other servers |
+//! | `tables` | the definitions of Iceberg tables, and what their readers and writers need |
 //! | `archive` | uploads to an object store, backups, restores and imports |
 //! | `admin` | descriptions, troubles, metrics, moves of replicas and leaders |
 //! | `balancing` | heals and balances the cluster without an operator |
@@ -102,13 +104,15 @@ mod schemas;
 mod simulation;
 mod start;
 mod streams;
+mod table_state;
+mod tables;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod transactions;
 mod viewer;
 
 pub use access::ChangeAccessError;
-pub use access_follower::{AccessFollower, AccessStatus, Decision, Principal};
+pub use access_follower::{AbsentOwner, AccessFollower, AccessStatus, Decision, Principal};
 pub use admin::{
     AwaitedRecords, ChangeKeysError, CloseClientError, ClusterDescription, ClusterHealth, DescribedServer,
     DescribedServers, DrainProgress, ExplainedFollower, ExplainedLog, ExplainedReplica, FinalizeUpgrade,
@@ -126,7 +130,8 @@ pub use archive_access::ArchiveConfig;
 pub use attention::{Attention, AttentionItem, AttentionKind};
 pub use broker::{
     AccessCalls, AdminCalls, Broker, CursorCalls, GroupCalls, JetStreamCalls, KafkaCalls, LeadershipCalls, LinkCalls,
-    MqttCalls, OwnStreamCalls, PublishCalls, QueueCalls, ReadCalls, SchemaCalls, StreamCalls, TransactionCalls,
+    MqttCalls, OwnStreamCalls, PublishCalls, QueueCalls, ReadCalls, SchemaCalls, StreamCalls, TableCalls,
+    TransactionCalls,
 };
 pub use changes::REPLICAS_DEFAULT;
 pub use clients::{ClientConnections, ClientQuery, ClientRefusal, CloseClient, ConnectedClient, FoundClients};
@@ -136,8 +141,8 @@ pub use config::{ActivityConfig, BrokerConfig, CursorsConfig, GroupTimeouts, Key
 pub use errors::{
     AddPartitionsError, ArchiveCallError, ChangeStreamError, CreateStreamError, DescribeError, DescribeProducersError,
     DiscardCopiesError, ElectLeaderError, ExplainError, LevelNotReached, LinkError, LinkRefusal, MinimumAboveReplicas,
-    MoveReplicasError, OpenProducerError, PreferLeaderError, RemoveMemberError, SeekError, StartError, TrimError,
-    TrimStreamError,
+    MoveReplicasError, OpenProducerError, PreferLeaderError, RemoveMemberError, SeekError, StartError, TableError,
+    TrimError, TrimStreamError,
 };
 pub use external_subscribers::{AckInbox, ExternalSubscribers, InboxAcks, OutboundMessage};
 pub use follow::TransferPace;
@@ -217,9 +222,16 @@ pub use requests::{
 pub use requests::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};
 pub use samples::{Chart, ChartPeriod, ChartPoints, ChartSubject, Reader, ReaderFigures, Reading, Sample, StreamRates};
 pub use schema_state::{OutsideRegistry, RegistrySource, SchemasConfig};
-pub use schemas::{ChangeSchemas, Checked, ChosenSubject, Decoding, SchemaChecker, SubjectVersions};
+pub use schemas::{
+    ChangeSchemas, Checked, ChosenSubject, Decoding, MessagePart, NotDecoded, SchemaChecker, SubjectVersions,
+};
 pub use simulation::{Probe, ReplicaProbe, is_removal, partition_directory};
 pub use start::{Start, check_data_directory};
+pub use table_state::TableLag;
+pub use tables::{
+    AlterTable, CreateTable, DeleteTable, DescribedTable, ListedTable, Ownership, ReadTable, SeekTable, SourceReader,
+    TableChanges, TableColumn, TableFiles, TablePartition, TableSource,
+};
 pub use viewer::Viewer;
 // The parts of a `Delivery`, for crates that do not depend on the commit log.
 pub use liftbridge_commitlog::{
@@ -233,6 +245,8 @@ pub use liftbridge_metadata_raft::{
 };
 // Streams as the cluster has agreed on them.
 pub use liftbridge_metadata_raft::{Partition as AgreedPartition, Queue, Stream as AgreedStream};
+// The same for tables.
+pub use liftbridge_metadata_raft::{Table, TableContents, TableId, TableLife, TableObject};
 // The cluster's activity events, for crates that translate them for clients.
 pub use liftbridge_metadata_raft::NamedProducer;
 pub use liftbridge_metadata_raft::{Activity, ActivityEvent, BrokerChange, ReassignedPartition};

@@ -94,6 +94,7 @@ pub(crate) struct Node {
     pub(crate) mqtt_connections: MqttConnections,
     pub(crate) compute: ComputePool,
     pub(crate) schemas: crate::schema_state::SchemaState,
+    pub(crate) tables: crate::table_state::TableState,
     /// The links to other clusters, once they run.
     pub(crate) links: OnceLock<Weak<dyn LinkService>>,
     /// JetStream's API, once it runs.

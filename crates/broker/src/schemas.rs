@@ -39,7 +39,7 @@ use liftbridge_types::{SchemaSettings, StreamName, TopicConfigs};
 pub use self::changing::ChangeSchemas;
 pub(crate) use self::checker::NotPassed;
 pub use self::checker::{Checked, SchemaChecker};
-pub use self::decoding::Decoding;
+pub use self::decoding::{Decoding, MessagePart, NotDecoded};
 pub(crate) use self::following::follow_schemas;
 pub(crate) use self::progress::CheckProgress;
 pub use self::resolving::SubjectVersions;

@@ -15,4 +15,7 @@ pub trait Viewer: Sync {
 
     /// Whether it may also learn how much the stream holds.
     fn sees_figures_of(&self, stream: &str) -> bool;
+
+    /// Whether it may read the messages of a stream, and so its tables.
+    fn may_read_stream(&self, name: &str) -> bool;
 }

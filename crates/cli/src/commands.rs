@@ -34,6 +34,7 @@ mod schemas;
 mod servers;
 mod streams;
 mod subscribe;
+mod tables;
 mod transactions;
 mod users;
 
@@ -87,6 +88,9 @@ pub(crate) enum Command {
     /// Deliver each message to one worker, with retries and dead letters.
     #[command(subcommand)]
     Queues(queues::QueuesCommand),
+    /// Keep streams as Iceberg tables, which DuckDB, PyIceberg and Spark query.
+    #[command(subcommand)]
+    Tables(tables::TablesCommand),
     /// Register and look at the schemas that streams check their messages against.
     #[command(subcommand)]
     Schemas(schemas::SchemasCommand),
@@ -165,6 +169,7 @@ pub(crate) async fn run(arguments: Arguments, program: Program) -> Result<(), Fa
         Command::Transactions(command) => transactions::run(&command, &connection.connect().await?, &mut output).await,
         Command::Groups(command) => groups::run(&command, &connection.connect().await?, &mut output).await,
         Command::Queues(command) => queues::run(command, &connection.connect().await?, &mut output).await,
+        Command::Tables(command) => tables::run(command, &connection.connect().await?, &mut output).await,
         Command::Links(command) => links::run(command, &connection.connect().await?, &mut output).await,
         Command::Schemas(command) => schemas::run(&command, &connection, &mut output).await,
         Command::Cursors(command) => cursors::run(&command, &connection.connect().await?, &mut output).await,

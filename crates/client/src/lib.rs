@@ -80,6 +80,7 @@ mod schemas;
 mod spans;
 mod streams;
 mod subscribe;
+mod tables;
 mod transactions;
 mod trim;
 
@@ -154,6 +155,7 @@ pub use replicas::{MovePlan, PlannedMove, ReplicaChange, ReplicaMove};
 pub use schemas::{CheckChanges, NewSchema, RegisteredVersion, SubjectChanges, SubjectInfo, SubjectSettings};
 pub use streams::{NewStream, Partitions, ReplicationFactor};
 pub use subscribe::{BatchReader, ReceivedMessage, Start, Stop, StreamSubscription, Subscribe, Subscription};
+pub use tables::{NewTable, Table, TableContents, TableDescription, TableFiles, TablePartition, TableSettings};
 pub use tonic::Code;
 pub use transactions::{
     Committed, MessageEnds, Transaction, TransactionInfo, TransactionState, TransactionalBuilder, TransactionalProducer,

@@ -13,6 +13,13 @@ pub enum Credentials {
     Password(String, Password),
     /// A token of this cluster or of an issuer.
     Token(String),
+    /// A token that opens only the files of one table.
+    TableToken {
+        /// The token.
+        token: String,
+        /// The id of the table whose file the client asks for.
+        table: String,
+    },
     /// Something else, with the reason why it cannot be used. The client must not pass as an anonymous one.
     Malformed(&'static str),
 }
@@ -60,6 +67,7 @@ impl Credentials {
         match self {
             Self::Password(name, password) => ["password", name, password.expose()],
             Self::Token(token) => ["token", token, ""],
+            Self::TableToken { token, table } => ["table", token, table],
             Self::Malformed(reason) => ["malformed", reason, ""],
         }
     }

@@ -255,7 +255,10 @@ impl AccessFollower for Shared {
         self.enforced_permissions(client).is_none_or(|permissions| may_choose_subject(&permissions, stream))
     }
 
-    fn principal_of(self: Arc<Self>, owner: QueueOwner) -> BoxFuture<'static, Result<Box<dyn Principal>, String>> {
+    fn principal_of(
+        self: Arc<Self>,
+        owner: QueueOwner,
+    ) -> BoxFuture<'static, Result<Box<dyn Principal>, liftbridge_broker::AbsentOwner>> {
         Box::pin(async move { Ok(Box::new(Gate(self).caller_for(&owner).await?) as Box<dyn Principal>) })
     }
 

@@ -115,6 +115,11 @@ impl GateSession {
         self.0.place.as_ref().err()
     }
 
+    /// Whether the connection has TLS.
+    pub fn is_encrypted(&self) -> bool {
+        self.0.actor.tls
+    }
+
     /// The client by its connection alone: the name in its certificate, or anonymous.
     pub fn identity(&self) -> &Identity {
         &self.0.actor.identity

@@ -72,6 +72,7 @@ mod schema_bypasses;
 mod schemas;
 mod sharing;
 mod subject_bypasses;
+mod tables;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -102,4 +103,5 @@ pub use queues::{QueueRefusal, Taken};
 pub use quota_changes::QuotaChanges;
 pub use refusal::{Refusal, RefusalKind};
 pub use resources::ListenerLimits;
+pub use tables::TableRefusal;
 pub use transactions::is_about_transactional_ids;

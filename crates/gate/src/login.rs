@@ -64,7 +64,8 @@ impl GateSession {
             Credentials::Password(name, password) => {
                 self.check_password(name, password, self.gate().logins.fingerprint(credentials)).await
             }
-            Credentials::Token(token) => self.check_token(token).await,
+            Credentials::Token(token) => self.check_token(token, None).await,
+            Credentials::TableToken { token, table } => self.check_token(token, Some(table)).await,
             Credentials::Malformed(reason) => Err(self.fail(None, "failed", reason, Refusal::Malformed(reason))),
         }
     }

@@ -25,6 +25,10 @@ impl Viewer for Caller {
     fn sees_figures_of(&self, stream: &str) -> bool {
         self.sees_figures(Resource::stream(stream))
     }
+
+    fn may_read_stream(&self, name: &str) -> bool {
+        self.may(Need::on(Action::Subscribe, name))
+    }
 }
 
 impl Caller {

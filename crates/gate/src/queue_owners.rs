@@ -1,19 +1,20 @@
 //! The owners of queues: who becomes one, and what an owner may do while it has no connection.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::{BoxFuture, OptionFuture};
 use liftbridge_audit::Actor;
 use liftbridge_auth::{AccessMode, Action, Found, Identity, Limit, Owner, Source, check_name};
 use liftbridge_boxed::boxed;
-use liftbridge_broker::{Broker, GiveQueue, Principal, PutQueueMode, Queue, QueueOwner, QueuePlan};
+use liftbridge_broker::{AbsentOwner, Broker, GiveQueue, Principal, PutQueueMode, Queue, QueueOwner, QueuePlan};
 use liftbridge_queues::QueueError;
 
 use crate::caller::Caller;
 use crate::connection_info::{LOCAL_NAME, Protocol};
 use crate::gate::{Gate, Shared};
 use crate::logins::Login;
-use crate::needs::{Change, Need, NeedsRights};
+use crate::needs::{Change, Need, NeedsRights, to_read};
 use crate::queues::QueueRefusal;
 use crate::refusal::Refusal;
 
@@ -69,10 +70,7 @@ impl Caller {
     /// Makes the client the owner if its plan has the server copy more than before. Otherwise those copies would go on
     /// with another user's rights after the client has lost its own.
     pub(crate) async fn choose_owner(&self, broker: &Broker, plan: &mut QueuePlan, mode: PutQueueMode) {
-        // Without rules no right is asked for, so none can be taken away.
-        if self.identity().is_anonymous() && self.0.gate.mode() != AccessMode::Enforce {
-            return;
-        }
+        let Some(owner) = self.as_owner() else { return };
         if let Some(before) = &plan.before {
             // A share consumer that adds its topic may lack the right to those of the other workers.
             if mode == PutQueueMode::ShareGroup || plan.targets.is_empty() || !plan.copies_more() {
@@ -84,18 +82,27 @@ impl Caller {
             }
         }
 
+        plan.after.assigned_owner = Some(owner);
+    }
+
+    /// The client as the owner of a queue or a table.
+    pub(crate) fn as_owner(&self) -> Option<QueueOwner> {
+        // Without rules no right is asked for, so none can be taken away.
+        if self.identity().is_anonymous() && self.0.gate.mode() != AccessMode::Enforce {
+            return None;
+        }
         let mut client = self.identity().clone();
         // Only the groups of a token cannot be looked up later.
         if client.source != Source::Oidc {
             client.groups = Arc::default();
         }
-        plan.after.assigned_owner = Some(QueueOwner::Client(client));
+        Some(QueueOwner::Client(client))
     }
 }
 
 impl Gate {
     /// The owner of a queue as a client, if it could still log in.
-    pub(crate) async fn caller_for(self, owner: &QueueOwner) -> Result<Caller, String> {
+    pub(crate) async fn caller_for(self, owner: &QueueOwner) -> Result<Caller, AbsentOwner> {
         let found = match owner {
             QueueOwner::Client(client) => self.0.find_user(client).await,
             QueueOwner::Name(name) => {
@@ -103,13 +110,12 @@ impl Gate {
                 stored.map(|login| login.or_else(|| self.0.without_store(name).map(Login::of)))
             }
         };
-        let name = owner.name().escape_debug();
         let login = match found {
             Ok(Some(login)) => login,
             // A client without a name could make the same copies.
             _ if self.mode() != AccessMode::Enforce => Login::of(Identity::anonymous()),
-            Ok(None) => return Err(format!("the owner `{name}` of the queue can no longer log in: run `queues give`")),
-            Err(refusal) => return Err(format!("the owner `{name}` of the queue cannot be looked up: {refusal}")),
+            Ok(None) => return Err(AbsentOwner::Removed),
+            Err(refusal) => return Err(AbsentOwner::Unknown(refusal.to_string())),
         };
         let actor = Actor { identity: login.identity.clone(), from: None, protocol: PROTOCOL_NAME, tls: false };
         // The rules apply as they do to a client of the API.
@@ -180,5 +186,15 @@ impl Principal for Caller {
         let _ = self.ask(Need::on(Action::Publish, stream));
         self.meter(Limit::Produce).owe(bytes as u64);
         self.meter(Limit::Requests).owe(1);
+    }
+
+    fn may_read_subject(&self, subject: &str) -> bool {
+        self.may(to_read(subject))
+    }
+
+    fn count_read(&self, bytes: usize) -> Duration {
+        let mut meter = self.meter(Limit::Fetch);
+        meter.owe(bytes as u64);
+        meter.settle().map_or(Duration::ZERO, |delay| delay.expected())
     }
 }

@@ -192,7 +192,7 @@ async fn client_ids_share_the_quota_of_their_user_and_amounts_that_come_together
 async fn the_owner_of_an_old_queue_counts_as_removed_if_no_store_has_its_name() {
     let (gate, _broker) = gate_with(&[], AuditLog::off()).await;
     let find = async |name: &str| gate.clone().caller_for(&QueueOwner::Name(name.into())).await;
-    assert!(find("ada").await.unwrap_err().contains("can no longer log in"));
+    assert_eq!(find("ada").await.unwrap_err(), liftbridge_broker::AbsentOwner::Removed);
     for name in ["link:eu", "oidc:ada"] {
         assert_eq!(&*find(name).await.unwrap().identity().name, name);
     }

@@ -1,4 +1,4 @@
-//! Administration of streams, groups, queues and moves under `/v1`. The console has the same routes below
+//! Administration of streams, groups, queues, tables and moves under `/v1`. The console has the same routes below
 //! `/console/api`.
 
 mod attention;
@@ -16,6 +16,7 @@ mod stream_description;
 mod stream_jobs;
 mod stream_list;
 mod survey;
+mod tables;
 
 use axum::body::Body;
 use axum::http::request::Parts;
@@ -46,6 +47,8 @@ pub(crate) const QUEUES: Known = &[PAGE, &["find"]];
 pub(crate) const QUEUE: Known = &[PAGE];
 pub(crate) const DEAD_LETTERS: Known = &[&["from", "limit", "reason", "values"]];
 pub(crate) const MOVES: Known = &[PAGE];
+pub(crate) const TABLES: Known = &[PAGE, &["find"]];
+pub(crate) const TABLE: Known = &[&["keep_files"]];
 
 const ROWS_DEFAULT: u64 = 100;
 const ROWS_MAX: u64 = 10_000;
@@ -59,7 +62,7 @@ pub(crate) async fn answer_for_api(api: &Api, head: &Parts, body: Body) -> Resul
     if is_change && head.headers.contains_key(header::ORIGIN) {
         return Err(Refusal::new(
             Code::Forbidden,
-            "a web page cannot change streams, groups, queues or moves: use the console",
+            "a web page cannot change streams, groups, queues, tables or moves: use the console",
         ));
     }
     let caller = api.caller(&Requester::of(head)).await?;
@@ -118,6 +121,7 @@ pub(crate) async fn answer(
             let request = read(api, head, body).await?;
             json_answer(StatusCode::OK, group_changes::move_group(caller, &name, parameters, request).await?)
         }
+        (_, ["tables", ..]) => Box::pin(answer_about_tables(api, caller, head, &parts, body)).await?,
         _ => Box::pin(answer_about_queues(api, caller, head, &parts, body)).await?,
     })
 }
@@ -159,6 +163,45 @@ async fn answer_about_queues(
     })
 }
 
+async fn answer_about_tables(
+    api: &Api,
+    caller: &Caller,
+    head: &Parts,
+    parts: &[&str],
+    body: Body,
+) -> Result<Response, Refusal> {
+    let name = percent_decode_str(parts.get(1).unwrap_or(&"")).decode_utf8_lossy();
+    let known = match (head.method.as_str(), parts) {
+        ("GET", ["tables"]) => TABLES,
+        ("DELETE", _) => TABLE,
+        _ => &[],
+    };
+    let parameters = Parameters::parse(head.uri.query(), known)?;
+    Ok(match (head.method.as_str(), parts) {
+        ("GET", ["tables"]) => json_answer(StatusCode::OK, tables::list(caller, parameters).await?),
+        ("GET", ["tables", _]) => json_answer(StatusCode::OK, tables::describe(caller, &name).await?),
+        ("POST", ["tables"]) => {
+            json_answer(StatusCode::CREATED, tables::create(caller, read(api, head, body).await?).await?)
+        }
+        ("PATCH", ["tables", _]) => {
+            tables::alter(caller, &name, read(api, head, body).await?).await?;
+            StatusCode::NO_CONTENT.into_response()
+        }
+        ("POST", ["tables", _, "seek"]) => {
+            json_answer(StatusCode::OK, tables::seek(caller, &name, read(api, head, body).await?).await?)
+        }
+        ("DELETE", ["tables", _]) => {
+            tables::delete(caller, &name, parameters).await?;
+            StatusCode::NO_CONTENT.into_response()
+        }
+        _ => return Err(no_such_path()),
+    })
+}
+
+fn no_such_path() -> Refusal {
+    Refusal::new(Code::NotFound, "there is no such path: `/openapi.json` lists all of them")
+}
+
 async fn answer_about_cluster(
     api: &Api,
     caller: &Caller,
@@ -185,7 +228,7 @@ async fn answer_about_cluster(
             balancing::alter(caller, read(api, head, body).await?).await?;
             StatusCode::NO_CONTENT.into_response()
         }
-        _ => return Err(Refusal::new(Code::NotFound, "there is no such path: `/openapi.json` lists all of them")),
+        _ => return Err(no_such_path()),
     })
 }
 

@@ -19,7 +19,7 @@ use super::context::Api;
 use super::influx::{self, Version};
 use super::parameters::Known;
 use super::refusal::{Code, Refusal};
-use super::{admin, browsers, login, outage, publish, queues, read, registry};
+use super::{admin, browsers, iceberg, login, outage, publish, queues, read, registry};
 
 const DESCRIPTION: &str = include_str!("openapi.json");
 
@@ -84,6 +84,9 @@ const ROUTES: &[Route] = &[
     ("/v1/queues/{queue}/discard", Handler::Admin(&["POST"]), &[]),
     ("/v1/queues/{queue}/take", Handler::Take, &[&["limit", "wait", "values"]]),
     ("/v1/queues/{queue}/settle", Handler::Settle, &[]),
+    ("/v1/tables", Handler::Admin(&["GET", "POST"]), admin::TABLES),
+    ("/v1/tables/{table}", Handler::Admin(&["GET", "PATCH", "DELETE"]), admin::TABLE),
+    ("/v1/tables/{table}/seek", Handler::Admin(&["POST"]), &[]),
     ("/v1/moves", Handler::Admin(&["GET", "POST"]), admin::MOVES),
     ("/v1/moves/cancel", Handler::Admin(&["POST"]), &[]),
     ("/v1/balancing", Handler::Admin(&["GET", "PATCH"]), &[]),
@@ -115,10 +118,14 @@ impl Handler {
 pub(super) fn routes(api: Option<Arc<Api>>) -> Router {
     let Some(api) = api else {
         let off = async || Refusal::new(Code::NotFound, "the HTTP API is off: set `http.api: on` on the server");
-        let paths = ROUTES.iter().map(|(path, ..)| (*path).to_owned()).chain(registry::paths());
+        let paths = ROUTES
+            .iter()
+            .map(|(path, ..)| (*path).to_owned())
+            .chain(registry::paths())
+            .chain([iceberg::PATHS.to_owned()]);
         return paths.fold(Router::new(), |router, path| router.route(&path, any(off)));
     };
-    let router = ROUTES.iter().fold(registry::routes(), |router, route| {
+    let router = ROUTES.iter().fold(registry::routes().route(iceberg::PATHS, any(iceberg::answer)), |router, route| {
         router.route(route.0, any(move |State(api): State<Arc<Api>>, request: Request| answer(api, route, request)))
     });
     let unknown = async || Refusal::new(Code::NotFound, "there is no such path: `/openapi.json` lists all of them");

@@ -14,6 +14,7 @@ use percent_encoding::percent_decode_str;
 use tokio::sync::SetOnce;
 
 use super::browsers::{Browsers, Origin};
+use super::iceberg::TableFiles;
 use super::login::Requester;
 use super::outage::Outages;
 use super::refusal::Refusal;
@@ -53,6 +54,7 @@ pub(crate) struct Api {
     pub(super) message_bytes_max: usize,
     pub(super) bodies: Pool,
     pub(super) whole_reads: Pool,
+    pub(super) table_files: TableFiles,
     turns: [AtomicU32; TURN_COUNTERS],
 }
 
@@ -73,6 +75,7 @@ impl Api {
             bodies: Pool::of_bytes(BODIES, config.body_bytes_max),
             browsers: Browsers::new(config.origins, config.host, is_on_loopback),
             whole_reads: Pool::of_places(WHOLE_READS, WHOLE_READS_MAX),
+            table_files: TableFiles::default(),
             turns: std::array::from_fn(|_| AtomicU32::new(0)),
         }
     }

@@ -1,5 +1,5 @@
 //! The HTTP listener: health, readiness and metrics, the API for publishing, reading and administration, the REST API
-//! of schemas, and the web console.
+//! of schemas, Iceberg's REST catalog, and the web console.
 //!
 //! It answers while the broker is still starting. So a slow start can be distinguished from a dead process.
 //!
@@ -26,6 +26,7 @@ mod browsers;
 mod console;
 mod context;
 mod health;
+mod iceberg;
 mod influx;
 mod listener;
 mod login;

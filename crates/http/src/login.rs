@@ -41,6 +41,11 @@ impl Requester {
         }
     }
 
+    /// The same client with other credentials than those of its request's usual places.
+    pub(super) fn with(self, credentials: Option<Credentials>) -> Self {
+        Self { credentials, ..self }
+    }
+
     pub(super) async fn log_in(&self) -> Result<Caller, Refusal> {
         let _hold = self.hold();
         Ok(self.gate_session()?.caller(self.credentials.as_ref(), self.client_id.as_deref()).await?)

@@ -22,6 +22,7 @@ mod queues;
 mod removal;
 mod replicas;
 mod streams;
+mod tables;
 #[cfg(test)]
 pub(crate) mod testing;
 

@@ -8,7 +8,7 @@ use liftbridge_types::{ArchivePointer, BrokerIncarnation, ObjectId, PartitionId,
 use crate::cluster_state::ClusterState;
 use crate::command::CreateStream;
 use crate::log_index::LogIndex;
-use crate::state::{ArchiveLocation, Linked, Partition, Queue, Stream};
+use crate::state::{ArchiveLocation, Linked, Partition, Queue, Stream, Table};
 
 /// The streams and rights of a cluster at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,6 +31,8 @@ pub struct Catalogue {
     pub cursors: Vec<CataloguedCursor>,
     /// By name. What they have done is in the stream `__queues`.
     pub queues: Vec<Arc<Queue>>,
+    /// By id. Their files are not part of a backup.
+    pub tables: Vec<Arc<Table>>,
 }
 
 /// One stream of a catalogue.
@@ -113,6 +115,7 @@ impl ClusterState {
             access: AccessState { token_keys: Arc::default(), decoy_key: None, ..(*self.access).clone() },
             cursors: Vec::new(),
             queues: self.queues.iter().cloned().collect(),
+            tables: self.tables.alive().cloned().collect(),
         }
     }
 }

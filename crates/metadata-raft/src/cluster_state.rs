@@ -16,7 +16,7 @@ use crate::log_index::LogIndex;
 use crate::rejection::Rejection;
 use crate::state::{
     ActivityBacklog, AgreedSettings, ArchiveState, Balancing, Brokers, Groups, Links, Moves, Nodes, Partition,
-    PlacementState, Producers, Queues, Stream, Streams,
+    PlacementState, Producers, Queues, Stream, Streams, Tables,
 };
 
 /// The newest feature level this software supports. A state with a higher one was written by a newer version.
@@ -30,7 +30,7 @@ use crate::state::{
 /// Level 14 adds schemas. Level 15 adds links to other clusters.
 /// Level 16 records lost messages and unclean elections, marks internal streams, and gives queues their owners.
 /// The constant of each later level says what it adds.
-pub const FEATURE_LEVEL: u32 = crate::JETSTREAM_LEVEL;
+pub const FEATURE_LEVEL: u32 = crate::TABLES_LEVEL;
 
 /// The feature level from which servers keep MQTT's sessions, and rules can have `{user}` in a subject.
 pub const MQTT_LEVEL: u32 = 22;
@@ -75,6 +75,7 @@ pub struct ClusterState {
     pub(crate) producers: Arc<Producers>,
     pub(crate) archive: ArchiveState,
     pub(crate) queues: Queues,
+    pub(crate) tables: Tables,
     pub(crate) links: Links,
     pub(crate) placement: PlacementState,
 }
@@ -95,6 +96,7 @@ impl ClusterState {
             producers: Arc::default(),
             archive: ArchiveState::default(),
             queues: Queues::default(),
+            tables: Tables::default(),
             links: Links::default(),
             placement: PlacementState::default(),
         }
@@ -177,6 +179,11 @@ impl ClusterState {
     /// The queues.
     pub fn queues(&self) -> &Queues {
         &self.queues
+    }
+
+    /// The Iceberg tables.
+    pub fn tables(&self) -> &Tables {
+        &self.tables
     }
 
     /// The links to other clusters.
@@ -304,6 +311,8 @@ impl ClusterState {
                 self.queues.remove(id);
                 Ok(Vec::new())
             }
+            Command::PutTable(table) => self.put_table(index, *table).map(|()| Vec::new()),
+            Command::WriteTable(command) => self.write_table(index, *command).map(|()| Vec::new()),
             Command::ChangeAccess(change) => self.change_access(index, *change).map(|()| Vec::new()),
         }
     }

@@ -18,6 +18,7 @@ mod raft_message;
 mod raft_record;
 mod rejection;
 mod state;
+mod tables;
 
 use liftbridge_types::{
     BrokerId, ConsumerId, GroupId, InvalidName, InvalidStreamCompression, InvalidSubject, InvalidSyncPolicy,

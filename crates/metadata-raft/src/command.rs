@@ -5,6 +5,7 @@
 
 mod archive;
 mod balancing;
+mod feature_levels;
 mod groups;
 mod housekeeping;
 mod jetstream;
@@ -15,6 +16,7 @@ mod operations;
 mod producers;
 mod repairs;
 mod replicas;
+mod tables;
 mod trim;
 
 use std::collections::BTreeSet;
@@ -23,13 +25,13 @@ use std::time::Duration;
 
 use liftbridge_auth::AccessChange;
 use liftbridge_types::{
-    BrokerId, BrokerIncarnation, LeaderEpoch, PartitionEpoch, PartitionId, SchemaSettings, SettingDefinition,
-    SettingOverrides, StreamId, StreamName, StreamSetting, Subject, Timestamp, TopicConfigs,
+    BrokerId, BrokerIncarnation, LeaderEpoch, PartitionEpoch, PartitionId, SettingOverrides, StreamId, StreamName,
+    StreamSetting, Subject, Timestamp,
 };
 
 use crate::log_index::LogIndex;
 use crate::node_id::{DirectoryId, RaftId};
-use crate::state::{Move, Queue};
+use crate::state::{Move, Queue, Table};
 
 pub use archive::{
     ARCHIVE_ITEMS_MAX, ARCHIVE_LEVEL, AnnounceUploader, ArchiveCommand, ArchivedPartition, AttachArchive, CommitArchive,
@@ -45,6 +47,7 @@ pub use operations::{FinalizeUpgrade, OPERATIONS_LEVEL, SetMaintenance};
 pub use producers::{ChosenNames, OpenProducer, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL, ReleaseProducerNames};
 pub use repairs::{MarkInternal, REPAIRS_LEVEL, ReportLoss};
 pub use replicas::{AssignReplicas, DrainBroker, SetReplicaCount};
+pub use tables::{TABLES_LEVEL, TABLES_MAX, WriteTable, WriterAction};
 pub use trim::TrimPartition;
 
 /// The feature level from which a cluster may have rules, users and quotas.
@@ -181,83 +184,10 @@ pub enum Command {
     UpdateTombstones(Vec<TombstonesUpdate>),
     /// A broker names the brokers that it cannot reach.
     ReportUnreachable(ReportUnreachable),
-}
-
-impl Command {
-    /// The feature level that the cluster must have reached before this command may be used.
-    pub fn feature_level(&self) -> u32 {
-        match self {
-            // These commands raise the level. They are proposed only when every server understands the new one.
-            Self::SetFeatureLevel(_) | Self::FinalizeUpgrade(_) => 1,
-            Self::QueueMoves(_)
-            | Self::CancelMoves(_)
-            | Self::SetBalancing(_)
-            | Self::SetDisk(_)
-            | Self::ChangePartitions(_) => BALANCING_LEVEL,
-            Self::DeclareSettings(_)
-            | Self::UpdateTombstones(_)
-            | Self::DeleteStream(DeleteStream { id: Some(_), .. }) => HOUSEKEEPING_LEVEL,
-            Self::ReportUnreachable(_) => NETWORK_LEVEL,
-            Self::ReportLoss(_) | Self::MarkInternal(_) => REPAIRS_LEVEL,
-            Self::PutQueue(queue) if queue.is_jetstream_consumer() => JETSTREAM_LEVEL,
-            Self::PutQueue(queue) if queue.assigned_owner.is_some() => QUEUE_OWNERS_LEVEL,
-            Self::Link(command) => command.feature_level(),
-            Self::PutQueue(queue) if queue.texts().contains_key("origin") => LINKS_LEVEL,
-            Self::PutQueue(_) | Self::RemoveQueue(_) => QUEUES_LEVEL,
-            Self::CreateStream(create) => settings_level(&create.overrides, &[]),
-            Self::AlterStream(alter) => settings_level(&alter.changes, &alter.unset).max(2),
-            Self::Archive(_) => ARCHIVE_LEVEL,
-            _ if archive::names_archive(self) => ARCHIVE_LEVEL,
-            Self::SetMaintenance(_) | Self::AnnounceStop(_) | Self::MoveLeaders(_) => OPERATIONS_LEVEL,
-            Self::AddPartitions(_) | Self::AdvertiseKafka(_) => KAFKA_LEVEL,
-            Self::OpenProducer(OpenProducer { address: Some(_), .. }) | Self::ReleaseProducerNames(_) => OWNERS_LEVEL,
-            Self::OpenProducer(_) => PRODUCERS_LEVEL,
-            Self::TrimPartition(TrimPartition { leader_epoch: Some(_), .. }) => JETSTREAM_LEVEL,
-            Self::RegisterBroker(_)
-            | Self::DeleteStream(_)
-            | Self::PauseStream(_)
-            | Self::ResumeStream(_)
-            | Self::SetReadonly(_) => 1,
-            Self::FenceBroker(_)
-            | Self::UnfenceBroker(_)
-            | Self::ChangeInSync(_)
-            | Self::MoveLeader(_)
-            | Self::GiveWay(_)
-            | Self::ElectUnclean(_)
-            | Self::RemoveBroker(_)
-            | Self::JoinGroup(_)
-            | Self::LeaveGroup(_)
-            | Self::ReportCoordinator(_)
-            | Self::RecordActivity(_)
-            | Self::PassActivity(_)
-            | Self::TrimPartition(_)
-            | Self::PreferLeader(_)
-            | Self::AssignReplicas(_)
-            | Self::SetReplicaCount(_)
-            | Self::DrainBroker(_)
-            | Self::RebalanceReplicas => 2,
-            Self::ChangeAccess(change) if links::names_only_schemas(change) => LINK_VERSIONS_LEVEL,
-            Self::ChangeAccess(change) if operations::names_their_actions(change) => OPERATIONS_LEVEL,
-            Self::ChangeAccess(change) => match **change {
-                AccessChange::RotatePassword { .. } | AccessChange::EndOverlap { .. } => crate::NETWORK_LEVEL,
-                _ => ACCESS_LEVEL,
-            },
-        }
-    }
-}
-
-/// The feature level that a change of these settings needs.
-fn settings_level(set: &SettingOverrides, unset: &[StreamSetting]) -> u32 {
-    let named = SettingDefinition::all().filter(|it| it.is_in(set)).chain(unset.iter().map(|it| it.definition()));
-    // Some configs have no row: Kafka's own, other products' names for checks, and the marks of the servers.
-    let of_configs = set.topic_configs.iter().map(|(name, _)| match name {
-        TopicConfigs::INFLOW => ARCHIVE_LEVEL,
-        SchemaSettings::OTHER_REGISTRIES => LINK_VERSIONS_LEVEL,
-        _ if name.starts_with(liftbridge_types::JetStreamSettings::CONFIG) => JETSTREAM_LEVEL,
-        _ if SchemaSettings::has_config(name) => SCHEMAS_LEVEL,
-        _ => KAFKA_LEVEL,
-    });
-    named.map(|setting| setting.feature_level).chain(of_configs).fold(1, u32::max)
+    /// Create a table, or replace or remove the version of it that this one names.
+    PutTable(Box<Table>),
+    /// The writer of a table begins, commits or reports.
+    WriteTable(Box<WriteTable>),
 }
 
 /// A broker started. The index at which this command is applied becomes its new incarnation.

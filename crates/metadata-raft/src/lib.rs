@@ -98,7 +98,8 @@ pub use command::{
     PartitionChange, PartitionName, PauseStream, PreferLeader, QUEUE_OWNERS_LEVEL, QUEUES_LEVEL, QUEUES_MAX,
     REPAIRS_LEVEL, RegisterBroker, ReleaseProducerNames, RemoveBroker, ReplicaCount, ReportCoordinator, ReportLoss,
     ReportUnreachable, ResumeStream, SCHEMAS_LEVEL, SUBJECT_SETTINGS_LEVEL, SetBalancing, SetDisk, SetMaintenance,
-    SetReadonly, SetReplicaCount, TRANSACTIONS_LEVEL, TombstonesUpdate, TrimPartition,
+    SetReadonly, SetReplicaCount, TABLES_LEVEL, TABLES_MAX, TRANSACTIONS_LEVEL, TombstonesUpdate, TrimPartition,
+    WriteTable, WriterAction,
 };
 pub use encryption_at_rest::{EncryptionAtRest, RewrapMetadataError, metadata_keys_in_use};
 pub use framed_file::FramedReadError;
@@ -121,9 +122,10 @@ pub use sessions::{Heartbeat, HeartbeatAnswer, SESSION_TIMEOUT_MAX};
 pub use state::{
     Activity, ActivityBacklog, ActivityEvent, AgreedSettings, AgreedStreams, ArchiveLocation, ArchiveState, Balancing,
     BrokenLink, Broker, BrokerChange, Brokers, ChangeTimes, CoordinatorReports, Disk, DiskSpace, DiskSpeed, Group,
-    GroupMember, Groups, IN_SYNC_MIN_SETTING, KAFKA_LISTENER_SETTING, LinkEntry, Linked, LinkedPartition, Links, Load,
-    Loss, MOVES_MAX, Move, MoveOrigin, MoveReason, MoveStage, Moves, NamedProducer, Node, Nodes, Partition,
-    PartitionArchive, Producers, Queue, QueueOwner, QueuedStream, Queues, RankedSettings, ReassignedPartition,
-    RoundAnswer, Stream, Streams, TimedEnd, Tombstones, UNCLEAN_ELECTIONS_SETTING, Uploader, in_sync_min_of_rank,
-    rank_of_in_sync_min,
+    GroupMember, Groups, IN_SYNC_MIN_SETTING, InvalidTableObject, KAFKA_LISTENER_SETTING, LinkEntry, Linked,
+    LinkedPartition, Links, Load, Loss, MOVES_MAX, Move, MoveOrigin, MoveReason, MoveStage, Moves, NamedProducer, Node,
+    Nodes, Partition, PartitionArchive, Producers, Queue, QueueOwner, QueuedStream, Queues, RankedSettings,
+    ReassignedPartition, RoundAnswer, Stream, Streams, Table, TableContents, TableId, TableLife, TableObject,
+    TableObjectKind, TableProgress, TableSettings, Tables, TimedEnd, Tombstones, UNCLEAN_ELECTIONS_SETTING, Uploader,
+    in_sync_min_of_rank, rank_of_in_sync_min,
 };

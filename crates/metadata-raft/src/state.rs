@@ -17,6 +17,8 @@ mod queues;
 mod replica_index;
 mod settings;
 mod streams;
+mod table_objects;
+mod tables;
 mod tombstones;
 
 pub(crate) use activity::REASSIGNED_NAMED_MAX;
@@ -41,4 +43,6 @@ pub use settings::{
 };
 pub(crate) use streams::is_created_by_servers;
 pub use streams::{AgreedStreams, Stream, Streams};
+pub use table_objects::{InvalidTableObject, TableObject, TableObjectKind};
+pub use tables::{Table, TableContents, TableId, TableLife, TableProgress, TableSettings, Tables};
 pub use tombstones::{TimedEnd, Tombstones};

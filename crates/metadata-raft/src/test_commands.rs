@@ -400,3 +400,41 @@ fn any_overrides() -> impl Strategy<Value = SettingOverrides> {
         topic_configs: counts.2.iter().map(|bytes| ("max.message.bytes".to_owned(), bytes.to_string())).collect(),
     })
 }
+
+/// A table that has a value in each field but those of its progress.
+pub(crate) fn table(id: crate::TableId, name: &str) -> crate::Table {
+    let offsets = |offset| [(PartitionId::default(), liftbridge_types::Offset::new(offset))].into();
+    let columns = [("id".to_owned(), "long".to_owned())].into();
+    let keep = Some(std::time::Duration::from_hours(48));
+    crate::Table {
+        id,
+        version: 0,
+        name: name.to_owned(),
+        stream: StreamName::new("weather").unwrap(),
+        stream_id: liftbridge_types::StreamId::new(2),
+        created_at: Timestamp::from_nanos(3),
+        archive: crate::ArchiveLocation { cluster_id: "c".to_owned(), url: "s3://b".to_owned() },
+        location: format!("s3://b/c/tables/{id}"),
+        creator: Some(liftbridge_auth::Owner::user("ada")),
+        owner: Some(crate::QueueOwner::Name("ada".into())),
+        settings: crate::TableSettings { keep, columns, allows_unencrypted: true, ..Default::default() },
+        skips: offsets(4),
+        restored_ends: offsets(5),
+        life: crate::TableLife::Alive,
+        progress: Default::default(),
+    }
+}
+
+pub(crate) fn table_contents() -> crate::TableContents {
+    crate::TableContents {
+        metadata: crate::TableObject { epoch: 1, number: 2, salt: 3, kind: crate::TableObjectKind::Metadata },
+        updated_at: Timestamp::from_nanos(4),
+        rows: 5,
+        files: 6,
+        bytes: 7,
+        undecoded_rows: 8,
+        missed_offsets: 9,
+        reused_offsets: 10,
+        next_offsets: vec![liftbridge_types::Offset::new(11)],
+    }
+}

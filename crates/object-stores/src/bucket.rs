@@ -136,6 +136,11 @@ impl Requests for BucketStore {
         self.request(Operation::Get, get).await
     }
 
+    async fn size(&self, name: &str) -> Result<u64, Failed> {
+        let head = |client: Arc<dyn ObjectStore>| async move { client.head(&self.path(name)).await };
+        Ok(self.request(Operation::Get, head).await?.size)
+    }
+
     async fn list(&self, folder: &str) -> Result<Vec<Listed>, Failed> {
         let folder = self.path(folder);
         let (objects, skipped) = (|client: Arc<dyn ObjectStore>| client.list(Some(&folder)), folder.as_ref().len() + 1);

@@ -92,6 +92,10 @@ impl Requests for FolderStore {
         .await
     }
 
+    async fn size(&self, name: &str) -> Result<u64, Failed> {
+        self.run(name, |_, path| Ok(fs::metadata(path)?.len())).await
+    }
+
     async fn list(&self, folder: &str) -> Result<Vec<Listed>, Failed> {
         self.run(folder, |root, path| {
             let mut listed = Vec::new();

@@ -36,6 +36,7 @@ pub(crate) trait Requests: Debug + Send + Sync {
     fn url(&self) -> &str;
     fn put(&self, name: &str, content: Bytes) -> impl Future<Output = Result<(), Failed>> + Send;
     fn get(&self, name: &str, range: Option<Range<u64>>) -> impl Future<Output = Result<Bytes, Failed>> + Send;
+    fn size(&self, name: &str) -> impl Future<Output = Result<u64, Failed>> + Send;
     fn list(&self, folder: &str) -> impl Future<Output = Result<Vec<Listed>, Failed>> + Send;
     fn folders(&self) -> impl Future<Output = Result<Vec<String>, Failed>> + Send;
     fn delete(&self, name: &str) -> impl Future<Output = Result<(), Failed>> + Send;
@@ -116,6 +117,10 @@ impl<R: Requests> Store for Measured<R> {
 
     fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, Bytes> {
         Box::pin(self.run(Operation::Get, move || self.requests.get(name, range.clone())))
+    }
+
+    fn size<'a>(&'a self, name: &'a str) -> StoreFuture<'a, u64> {
+        Box::pin(self.run(Operation::Get, || self.requests.size(name)))
     }
 
     fn list<'a>(&'a self, folder: &'a str) -> StoreFuture<'a, Vec<Listed>> {

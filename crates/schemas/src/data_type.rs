@@ -140,6 +140,35 @@ impl DataType {
     /// The type of decimals that each have a scale of their own.
     pub(crate) const ANY_DECIMAL: Self = Self::Decimal { precision: 38, scale: 18 };
 
+    /// The types without parts or parameters, by their names in Iceberg.
+    pub const ICEBERG_NAMES: [(&str, Self); 10] = [
+        ("boolean", Self::Boolean),
+        ("int", Self::Int),
+        ("long", Self::Long),
+        ("float", Self::Float),
+        ("double", Self::Double),
+        ("string", Self::Text),
+        ("binary", Self::Bytes),
+        ("date", Self::Date),
+        ("timestamp", Self::LocalTime),
+        ("timestamptz", Self::Instant),
+    ];
+
+    /// Its name among [`Self::ICEBERG_NAMES`].
+    pub fn iceberg_name(&self) -> Option<&'static str> {
+        Self::ICEBERG_NAMES.into_iter().find(|(_, own)| own == self).map(|(name, _)| name)
+    }
+
+    /// The type with one of those names, or one such as `decimal(12, 2)`.
+    pub fn of_iceberg_name(name: &str) -> Option<Self> {
+        let Some(parameters) = name.strip_prefix("decimal(") else {
+            return Self::ICEBERG_NAMES.into_iter().find(|(own, _)| *own == name).map(|(_, data_type)| data_type);
+        };
+        let (precision, scale) = parameters.strip_suffix(')')?.split_once(',')?;
+        let precision = precision.trim().parse().ok().filter(|precision| (1..=38).contains(precision))?;
+        Some(Self::Decimal { precision, scale: scale.trim().parse().ok().filter(|scale| *scale <= precision)? })
+    }
+
     /// The type within all its lists and maps.
     pub fn innermost(&self) -> &Self {
         match self {

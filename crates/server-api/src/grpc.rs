@@ -46,6 +46,7 @@ mod socket;
 mod status;
 mod streams;
 mod subscribe;
+mod tables;
 mod transactions;
 mod watched_body;
 mod wire_fields;

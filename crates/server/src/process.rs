@@ -33,6 +33,7 @@ use liftbridge_kafka::{CurrentTls, GroupRules, KafkaConfig, KafkaListener};
 use liftbridge_listener::Tls;
 use liftbridge_mqtt::MqttListener;
 use liftbridge_server_api::{Server, ServerConfig, activity_event};
+use liftbridge_table_writer::{TableWriters, WriterConfig};
 use liftbridge_types::{BrokerId, HostPort};
 use rand::RngExt as _;
 use rand::distr::Alphanumeric;
@@ -186,6 +187,10 @@ async fn start_and_serve(prepared: Prepared, mut supervisor: Supervisor) -> Resu
     let mut live = Live::start(&config, arguments, process, broker.id().clone());
     tokio::spawn(broker.admin().keep_history());
     edges.guard.begin(&config).await?;
+    if let Some(url) = http_url(&config, &edges).filter(|_| config.http_api.is_some()) {
+        broker.tables().set_catalog(format!("{url}/iceberg"));
+    }
+    let _table_writers = TableWriters::start(broker.clone(), WriterConfig::default());
     // A server without the endpoint may lead a stream of this API, too.
     let jetstream = JetStream::start(broker.clone(), edges.nats.as_ref().map(|nats| nats.endpoint.subscribers()));
     if let Some(nats) = &mut edges.nats {
@@ -201,8 +206,8 @@ async fn start_and_serve(prepared: Prepared, mut supervisor: Supervisor) -> Resu
         mqtt.serve(&broker, edges.guard.gate.clone(), shares.mqtt);
     }
     drop(starting);
-    if let Some(url) = console_url(&config, &edges) {
-        info!("the console is at {url}");
+    if let Some(url) = http_url(&config, &edges).filter(|_| config.console.is_some()) {
+        info!("the console is at {url}/console/");
     }
     announce("ready", &config, &edges, &supervisor);
     systemd::ready();
@@ -414,8 +419,8 @@ fn random_server_id() -> BrokerId {
 }
 
 /// Where a browser finds the console, if it is on.
-fn console_url(config: &Config, edges: &Edges) -> Option<String> {
-    let address = edges.http.as_ref().map(HttpListener::address).filter(|_| config.console.is_some())?;
+fn http_url(config: &Config, edges: &Edges) -> Option<String> {
+    let address = edges.http.as_ref().map(HttpListener::address)?;
     let scheme = if config.http_tls == HttpTls::None { "http" } else { "https" };
     let host = if !address.ip().is_unspecified() {
         address.ip().to_string()
@@ -424,7 +429,7 @@ fn console_url(config: &Config, edges: &Edges) -> Option<String> {
     } else {
         config.addresses.advertised_host.clone()
     };
-    Some(format!("{scheme}://{}/console/", HostPort::new(&host, address.port())))
+    Some(format!("{scheme}://{}", HostPort::new(&host, address.port())))
 }
 
 /// Prints the addresses and the state of the server in one line that programs can parse. If standard output is

@@ -8,8 +8,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use liftbridge_ingest_formats::{json_items, json_members};
-use liftbridge_schemas::DataType;
-use parquet::basic::{LogicalType, Repetition};
+use liftbridge_schemas::{DataField, DataType};
+use parquet::basic::{LogicalType, Repetition, Type as Physical};
 use parquet::column::writer::ColumnWriter;
 use parquet::data_type::ByteArray;
 use parquet::errors::ParquetError;
@@ -17,6 +17,10 @@ use parquet::file::writer::SerializedRowGroupWriter;
 use parquet::schema::types::{Type, TypePtr};
 
 use crate::cell::{Cell, DECIMAL_BYTES, storage_of};
+use crate::field_ids::FieldIds;
+
+/// About the memory of one value, without its bytes.
+const CELL_BYTES: usize = 2 * size_of::<i16>() + size_of::<Cell>();
 
 pub(crate) struct Columns {
     nodes: Vec<Node>,
@@ -50,6 +54,15 @@ struct Leaves {
     all: Vec<Leaf>,
     /// About their memory.
     bytes: usize,
+    /// A list or a map that would take them beyond this does not fit.
+    bytes_max: Option<usize>,
+}
+
+/// Makes the nodes and the schema of a file.
+struct Builder<'a> {
+    leaves: Vec<Leaf>,
+    /// Set for a file of an Iceberg table.
+    ids: Option<&'a mut FieldIds>,
 }
 
 #[derive(Default)]
@@ -60,17 +73,27 @@ struct Leaf {
 }
 
 impl Columns {
-    /// Empty columns, and the schema of their file.
-    pub(crate) fn new<'a>(
-        columns: impl Iterator<Item = (&'a str, &'a DataType)>,
-    ) -> Result<(Self, TypePtr), ParquetError> {
-        let (mut nodes, mut fields, mut leaves) = (Vec::new(), Vec::new(), Leaves::default());
-        for (name, data_type) in columns {
-            let (node, field) = Node::new(name, data_type, &mut leaves.all)?;
+    /// Empty columns, and the schema of their file. With `ids`, the file follows Iceberg's rules.
+    pub(crate) fn new(columns: &[DataField], ids: Option<&mut FieldIds>) -> Result<(Self, TypePtr), ParquetError> {
+        let mut builder = Builder { leaves: Vec::new(), ids };
+        let mut nodes = Vec::new();
+        let mut fields = Vec::new();
+        for column in columns {
+            let (node, field) = builder.node(Some(FieldIds::ROOT), &column.name, &column.data_type)?;
             nodes.push(node);
             fields.push(field);
         }
+        let leaves = Leaves { all: builder.leaves, ..Leaves::default() };
         Ok((Self { nodes, leaves }, Arc::new(Type::group_type_builder("message").with_fields(fields).build()?)))
+    }
+
+    pub(crate) fn leaf_count(&self) -> usize {
+        self.leaves.all.len()
+    }
+
+    /// Lets the next row take about so much memory. Each `{}` in a list takes some for every field of its record.
+    pub(crate) fn limit_next_row(&mut self, bytes: usize) {
+        self.leaves.bytes_max = Some(self.leaves.bytes + bytes);
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -103,39 +126,81 @@ impl Columns {
     }
 }
 
-impl Node {
-    fn new(name: &str, data_type: &DataType, leaves: &mut Vec<Leaf>) -> Result<(Self, TypePtr), ParquetError> {
-        let first = leaves.len();
-        let group = |name, repetition, logical, fields| {
-            let builder = Type::group_type_builder(name).with_repetition(repetition).with_logical_type(logical);
-            builder.with_fields(fields).build().map(Arc::new)
+impl Builder<'_> {
+    fn id_of(&mut self, parent: Option<i32>, name: &str) -> Option<i32> {
+        Some(self.ids.as_mut()?.of(parent?, name))
+    }
+
+    fn node(&mut self, parent: Option<i32>, name: &str, data_type: &DataType) -> Result<(Node, TypePtr), ParquetError> {
+        let first = self.leaves.len();
+        let id = self.id_of(parent, name);
+        let repeated = |name, fields| {
+            Type::group_type_builder(name)
+                .with_repetition(Repetition::REPEATED)
+                .with_fields(fields)
+                .build()
+                .map(Arc::new)
+        };
+        let group = |logical, fields| {
+            let builder = Type::group_type_builder(name).with_repetition(Repetition::OPTIONAL).with_id(id);
+            builder.with_logical_type(logical).with_fields(fields).build().map(Arc::new)
         };
         let (kind, field) = match data_type {
             DataType::List(item) => {
-                let (node, item) = Self::new("element", item, leaves)?;
-                let items = group("list", Repetition::REPEATED, None, vec![item])?;
-                (Kind::List(node.into()), group(name, Repetition::OPTIONAL, Some(LogicalType::List), vec![items])?)
+                let (node, item) = self.node(id, "element", item)?;
+                (Kind::List(node.into()), group(Some(LogicalType::List), vec![repeated("list", vec![item])?])?)
             }
             DataType::Map(value) => {
-                let key = primitive("key", &DataType::Text, Repetition::REQUIRED, leaves)?;
-                let (node, value) = Self::new("value", value, leaves)?;
-                let entries = group("key_value", Repetition::REPEATED, None, vec![key, value])?;
-                (Kind::Map(node.into()), group(name, Repetition::OPTIONAL, Some(LogicalType::Map), vec![entries])?)
+                let key_id = self.id_of(id, "key");
+                let key = self.primitive(key_id, "key", &DataType::Text, Repetition::REQUIRED)?;
+                let (node, value) = self.node(id, "value", value)?;
+                (Kind::Map(node.into()), group(Some(LogicalType::Map), vec![repeated("key_value", vec![key, value])?])?)
             }
             DataType::Record(own) => {
-                let (mut nodes, mut fields) = (Vec::new(), Vec::new());
+                let mut nodes = Vec::new();
+                let mut fields = Vec::new();
                 for field in own {
-                    let (node, stored) = Self::new(&field.name, &field.data_type, leaves)?;
+                    let (node, stored) = self.node(id, &field.name, &field.data_type)?;
                     nodes.push((field.name.clone(), node));
                     fields.push(stored);
                 }
-                (Kind::Record(nodes), group(name, Repetition::OPTIONAL, None, fields)?)
+                (Kind::Record(nodes), group(None, fields)?)
             }
-            _ => (Kind::Leaf(data_type.clone()), primitive(name, data_type, Repetition::OPTIONAL, leaves)?),
+            _ => (Kind::Leaf(data_type.clone()), self.primitive(id, name, data_type, Repetition::OPTIONAL)?),
         };
-        Ok((Self { kind, leaves: first..leaves.len() }, field))
+        Ok((Node { kind, leaves: first..self.leaves.len() }, field))
     }
 
+    fn primitive(
+        &mut self,
+        id: Option<i32>,
+        name: &str,
+        data_type: &DataType,
+        repetition: Repetition,
+    ) -> Result<TypePtr, ParquetError> {
+        self.leaves.push(Leaf::default());
+        let (physical, logical) = storage_of(data_type);
+        let mut builder = Type::primitive_type_builder(name, physical);
+        if let Some(LogicalType::Decimal(decimal)) = &logical {
+            builder = match decimal.precision {
+                _ if self.ids.is_none() => builder.with_length(DECIMAL_BYTES),
+                ..=9 => Type::primitive_type_builder(name, Physical::INT32),
+                10..=18 => Type::primitive_type_builder(name, Physical::INT64),
+                digits => builder.with_length(fewest_bytes(digits)),
+            };
+            builder = builder.with_precision(decimal.precision).with_scale(decimal.scale);
+        }
+        builder.with_repetition(repetition).with_id(id).with_logical_type(logical).build().map(Arc::new)
+    }
+}
+
+/// The bytes that a signed number with so many digits needs.
+fn fewest_bytes(digits: i32) -> i32 {
+    let largest = 10_u128.saturating_pow(digits.unsigned_abs()) - 1;
+    (largest.ilog2() + 2).div_ceil(8).cast_signed()
+}
+
+impl Node {
     /// A part that does not fit becomes null. Returns whether all parts have fitted.
     fn put(&self, json: &str, levels: Levels, leaves: &mut Leaves) -> bool {
         let present = Levels { definition: levels.definition + 1, ..levels };
@@ -145,15 +210,17 @@ impl Node {
                 leaves.put(self.leaves.start, Some(parsed.cell), present);
                 parsed.is_exact
             }),
-            Kind::List(item) => json_items(json).map(|items| {
+            Kind::List(item) => json_items(json).filter(|items| self.has_room(items.len(), leaves)).map(|items| {
                 self.put_each(items, present, leaves, |json, levels, leaves| item.put(json, levels, leaves))
             }),
-            Kind::Map(value) => json_members(json).map(|members| {
-                self.put_each(members, present, leaves, |member, levels, leaves| {
-                    leaves.put(self.leaves.start, Some(Cell::bytes(&*member.name)), levels);
-                    value.put(member.json, levels, leaves)
+            Kind::Map(value) => {
+                json_members(json).filter(|members| self.has_room(members.len(), leaves)).map(|members| {
+                    self.put_each(members, present, leaves, |member, levels, leaves| {
+                        leaves.put(self.leaves.start, Some(Cell::bytes(&*member.name)), levels);
+                        value.put(member.json, levels, leaves)
+                    })
                 })
-            }),
+            }
             Kind::Record(fields) => json_members(json).map(|mut members| {
                 // Decoders write the members in the order of the fields, so the next one is found at once.
                 members.reverse();
@@ -169,6 +236,10 @@ impl Node {
             self.put_nothing(levels, leaves);
             json == "null"
         })
+    }
+
+    fn has_room(&self, item_count: usize, leaves: &Leaves) -> bool {
+        leaves.bytes_max.is_none_or(|max| leaves.bytes + item_count * self.leaves.len() * CELL_BYTES <= max)
     }
 
     fn put_each<T>(
@@ -195,21 +266,6 @@ impl Node {
     }
 }
 
-fn primitive(
-    name: &str,
-    data_type: &DataType,
-    repetition: Repetition,
-    leaves: &mut Vec<Leaf>,
-) -> Result<TypePtr, ParquetError> {
-    leaves.push(Leaf::default());
-    let (physical, logical) = storage_of(data_type);
-    let mut builder = Type::primitive_type_builder(name, physical).with_repetition(repetition);
-    if let Some(LogicalType::Decimal(decimal)) = &logical {
-        builder = builder.with_length(DECIMAL_BYTES).with_precision(decimal.precision).with_scale(decimal.scale);
-    }
-    builder.with_logical_type(logical).build().map(Arc::new)
-}
-
 impl Leaves {
     fn put(&mut self, leaf: usize, cell: Option<Cell>, levels: Levels) {
         let own_bytes = if let Some(Cell::Bytes(bytes)) = &cell { bytes.len() } else { 0 };
@@ -226,21 +282,29 @@ impl Leaf {
         let Self { cells, definitions, repetitions } = self;
         // A cell of another kind is left out. The writer then refuses the column, because its levels name more values.
         macro_rules! write_as {
-            ($writer:ident, $cell:pat => $value:expr) => {{
-                let values =
-                    Vec::from_iter(cells.into_iter().filter_map(|it| if let $cell = it { Some($value) } else { None }));
+            ($writer:ident, $($cell:pat => $value:expr),+) => {{
+                let value_of = |cell| Some(match cell {
+                    $($cell => $value,)+
+                    _ => return None,
+                });
+                let values = Vec::from_iter(cells.into_iter().filter_map(value_of));
                 $writer.write_batch(&values, Some(&definitions), Some(&repetitions))
             }};
         }
         match writer {
             ColumnWriter::BoolColumnWriter(writer) => write_as!(writer, Cell::Boolean(it) => it),
-            ColumnWriter::Int32ColumnWriter(writer) => write_as!(writer, Cell::Int(it) => it),
-            ColumnWriter::Int64ColumnWriter(writer) => write_as!(writer, Cell::Long(it) => it),
+            ColumnWriter::Int32ColumnWriter(writer) => {
+                write_as!(writer, Cell::Int(it) => it, Cell::Decimal(it) => it.try_into().ok()?)
+            }
+            ColumnWriter::Int64ColumnWriter(writer) => {
+                write_as!(writer, Cell::Long(it) => it, Cell::Decimal(it) => it.try_into().ok()?)
+            }
             ColumnWriter::FloatColumnWriter(writer) => write_as!(writer, Cell::Float(it) => it),
             ColumnWriter::DoubleColumnWriter(writer) => write_as!(writer, Cell::Double(it) => it),
             ColumnWriter::ByteArrayColumnWriter(writer) => write_as!(writer, Cell::Bytes(it) => ByteArray::from(it)),
             ColumnWriter::FixedLenByteArrayColumnWriter(writer) => {
-                write_as!(writer, Cell::Decimal(it) => it.to_be_bytes().to_vec().into())
+                let unused = (DECIMAL_BYTES - writer.get_descriptor().type_length()).unsigned_abs() as usize;
+                write_as!(writer, Cell::Decimal(it) => it.to_be_bytes()[unused..].to_vec().into())
             }
             ColumnWriter::Int96ColumnWriter(_) => Err(ParquetError::General("no column has this type".into())),
         }

@@ -12,7 +12,7 @@ use liftbridge_schemas::{Branch, DataField, DataType};
 use crate::options::TimesOfDay;
 use crate::renames::{Renames, has_name, identity_with, key_of, known_key};
 use crate::routes::{Route, Routes, Step};
-use crate::widening::{holds_as_text, wider_number};
+use crate::widening::{Promotions, holds_as_text};
 
 /// The most fields of a record within a column.
 const RECORD_FIELDS_MAX: usize = 2000;
@@ -24,6 +24,7 @@ const ALTERNATIVES_MAX: usize = 64;
 pub(crate) struct Rules {
     pub(crate) times_of_day: TimesOfDay,
     pub(crate) renames: Renames,
+    pub(crate) promotions: Promotions,
     /// Then longs and doubles do not share a column, because readers would round the longs.
     pub(crate) has_large_integers: bool,
 }
@@ -229,7 +230,7 @@ impl<'a> Alternative<'a> {
                 Some(by_name + 2 * shared + usize::from(shared == new.len()))
             }
             (old, new) if old == new => Some(2),
-            (old, new) => match wider_number(old, new)? {
+            (old, new) => match rules.promotions.wider_number(old, new)? {
                 DataType::Double if rules.has_large_integers && [old, new].contains(&&DataType::Long) => None,
                 DataType::Double => Some(0),
                 _ => Some(1),
@@ -270,7 +271,7 @@ fn widen(column: &mut DataType, end: &DataType, rules: Rules) -> Option<Routes> 
             (!is_plain).then_some(routes)
         }
         (column, _) => {
-            if let Some(wider) = wider_number(column, end) {
+            if let Some(wider) = rules.promotions.wider_number(column, end) {
                 *column = wider;
             }
             None

@@ -1,4 +1,4 @@
-//! The columns for the fields of messages. All files of an export share them.
+//! The columns for the fields of messages. All files of an export or of an Iceberg table share them.
 //!
 //! Invariant: a column that is in a file keeps its name, and its type only becomes wider. So a query can read all files
 //! together.
@@ -15,14 +15,17 @@ use crate::evolution::{Evolution, Rules};
 use crate::options::TimesOfDay;
 use crate::renames::Renames;
 use crate::routes::{Routes, choose};
-use crate::row::{Content, DECODED_KEY, HEAD, MESSAGE_TYPE, Row, TAIL};
-use crate::widening::{fits_text, holds_as_text, wider_number};
+use crate::row::{Content, DECODED_KEY, MESSAGE_TYPE, Row, with_head_and_tail};
+use crate::widening::{Promotions, fits_text, holds_as_text};
 
 /// Further fields get no column. Some messages have ids as names.
 const COLUMNS_MAX: usize = 1000;
 const NAME_BYTES_MAX: usize = 255;
-/// At this number, the layout forgets which schemas it has seen.
-const SCHEMAS_MAX: usize = 1024;
+/// The same for an Iceberg table, with all nested fields. The fields of a schema that would exceed it are taken as
+/// plain JSON.
+const NESTED_FIELDS_MAX: usize = 1000;
+/// When the schemas that it has seen have so many fields together, the layout forgets them.
+const SCHEMA_FIELDS_MAX: usize = 65_536;
 /// Texts that stand for "no value" among numbers. They do not make a column of numbers one of texts.
 const BLANKS: [&str; 7] = ["", "NA", "N/A", "n/a", "NaN", "null", "-"];
 /// Nor do other texts, if there are this many numbers for each.
@@ -41,13 +44,25 @@ pub(crate) struct Layout {
     message_type_column: String,
     times_of_day: TimesOfDay,
     renames: Renames,
+    target: Target,
+    /// The columns whose type a user has chosen. They take their fields as they come, whatever a schema says.
+    chosen: HashSet<String>,
     /// In lower case, because DuckDB and Spark do not tell `id` from `ID`.
     taken_names: HashSet<String>,
     schemas: BTreeMap<Origin, Routes>,
+    schema_field_count: usize,
     /// These columns never become doubles. Readers would round their integers, which are usually ids.
     large_integers: BTreeSet<String>,
     /// Whether it has changed since [`Self::fix`].
     has_grown: bool,
+}
+
+/// What the files are for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Target {
+    Export,
+    /// A `long` cannot become a `double` there. So numbers without a schema are doubles from the start.
+    Iceberg,
 }
 
 /// The schema that some members of a row come from.
@@ -98,28 +113,49 @@ pub(crate) struct PlacedCell<'a> {
 }
 
 impl Layout {
-    /// With the columns that earlier files have.
+    /// For an export, with the columns that earlier files have.
     pub(crate) fn new(description: &Description) -> Self {
-        let prefix = &description.column_prefix;
+        let columns = description.columns.clone();
+        let layout = Self::with_columns(&description.column_prefix, columns, description.large_integers.clone());
+        Self { times_of_day: description.times_of_day, renames: description.renames, target: Target::Export, ..layout }
+    }
+
+    /// The same for an Iceberg table. No column gets one of the `reserved` names.
+    pub(crate) fn for_iceberg(columns: Vec<DataField>, large_integers: BTreeSet<String>, reserved: &[&str]) -> Self {
+        let mut layout = Self::with_columns("_", columns, large_integers);
+        layout.taken_names.extend(reserved.iter().map(|name| (*name).to_owned()));
+        layout
+    }
+
+    fn with_columns(prefix: &str, columns: Vec<DataField>, large_integers: BTreeSet<String>) -> Self {
         let mut layout = Self {
-            columns: description.columns.clone(),
+            columns,
             samples: Vec::new(),
             positions: HashMap::new(),
             key_column: format!("{prefix}{DECODED_KEY}"),
             message_type_column: format!("{prefix}{MESSAGE_TYPE}"),
-            times_of_day: description.times_of_day,
-            renames: description.renames,
-            taken_names: HEAD
-                .into_iter()
-                .chain(TAIL)
-                .map(|(name, _)| format!("{prefix}{name}").to_lowercase())
-                .collect(),
+            // Spark reads no table with a column of the type `time`.
+            times_of_day: TimesOfDay::Text,
+            renames: Renames::Joined,
+            target: Target::Iceberg,
+            chosen: HashSet::new(),
+            taken_names: with_head_and_tail(&[], prefix).iter().map(|column| column.name.to_lowercase()).collect(),
             schemas: BTreeMap::new(),
-            large_integers: description.large_integers.clone(),
+            schema_field_count: 0,
+            large_integers,
             has_grown: false,
         };
         layout.index_new_columns();
         layout
+    }
+
+    /// Gives a field a column of this type. Returns false if it has another one already, or cannot have any.
+    pub(crate) fn choose(&mut self, name: &str, data_type: &DataType) -> bool {
+        let position = self.positions.get(name).copied().or_else(|| self.add(name, data_type));
+        let Some(position) = position.filter(|at| self.columns[*at].data_type == *data_type) else { return false };
+        self.samples[position] = None;
+        self.chosen.insert(name.to_owned());
+        true
     }
 
     fn index_new_columns(&mut self) {
@@ -151,10 +187,13 @@ impl Layout {
     }
 
     fn settle_column(&mut self, position: usize) {
-        let Some(Sample { texts: texts @ 1.., others }) = self.samples[position] else { return };
-        let data_type = &mut self.columns[position].data_type;
-        if !is_number(data_type) || others / texts < NUMBERS_FOR_A_TEXT {
+        let Some(Sample { texts, others }) = self.samples[position] else { return };
+        let DataField { name, data_type, .. } = &mut self.columns[position];
+        if texts > 0 && (!is_number(data_type) || others / texts < NUMBERS_FOR_A_TEXT) {
             *data_type = if fits_text(data_type) { DataType::Text } else { DataType::Json };
+        } else if self.target == Target::Iceberg && *data_type == DataType::Long && !self.large_integers.contains(name)
+        {
+            *data_type = DataType::Double;
         }
     }
 
@@ -196,6 +235,9 @@ impl Layout {
                     members.clear();
                 }
             }
+            Content::Plain(_) if self.target == Target::Iceberg && row.is_line_protocol() => {
+                members = members.into_iter().flat_map(tags_and_fields).collect();
+            }
             _ => {}
         }
         placed.members.extend(members.into_iter().map(|member| self.place_by_value(member)));
@@ -230,14 +272,16 @@ impl Layout {
             Placed { cells: cells.collect(), member, has_rest }
         };
         let placed = members.into_iter().map(place).collect();
-        if self.schemas.len() == SCHEMAS_MAX {
-            self.schemas.clear();
-        }
         self.schemas.insert(origin, routes);
         placed
     }
 
     fn fit(&mut self, fields: &[DataField]) -> Routes {
+        self.schema_field_count += 1 + nested_count(fields);
+        if self.schema_field_count > SCHEMA_FIELDS_MAX {
+            self.schemas.clear();
+            self.schema_field_count = 0;
+        }
         for name in fields.iter().flat_map(|field| field.identity.names.iter().chain([&field.name])) {
             if let Some(&position) = self.positions.get(name) {
                 self.settle_column(position);
@@ -245,10 +289,19 @@ impl Layout {
             }
         }
         let before = self.columns.clone();
+        let promotions = if self.target == Target::Iceberg { Promotions::Iceberg } else { Promotions::Any };
+        let rules =
+            Rules { times_of_day: self.times_of_day, renames: self.renames, promotions, has_large_integers: false };
         let mut evolution = Evolution::new(&mut self.columns, COLUMNS_MAX, self.taken_names.clone());
-        let fields = Vec::from_iter(fields.iter().filter(|field| (1..=NAME_BYTES_MAX).contains(&field.name.len())));
-        let rules = Rules { times_of_day: self.times_of_day, renames: self.renames, has_large_integers: false };
+        let is_routed =
+            |field: &&DataField| (1..=NAME_BYTES_MAX).contains(&field.name.len()) && !self.chosen.contains(&field.name);
+        let fields = Vec::from_iter(fields.iter().filter(is_routed));
         let routes = evolution.fit(&fields, rules, |name| self.large_integers.contains(name));
+        let count = nested_count(&self.columns);
+        if self.target == Target::Iceberg && count > NESTED_FIELDS_MAX.max(nested_count(&before)) {
+            self.columns = before;
+            return Routes::new();
+        }
         self.has_grown |= self.columns != before;
         self.index_new_columns();
         routes
@@ -257,6 +310,10 @@ impl Layout {
     /// Without a schema, objects and arrays stay JSON, and so does a text that looks like a time.
     fn place_by_value<'a>(&mut self, member: JsonMember<'a>) -> Placed<'a> {
         let (name, json) = (&*member.name, member.json);
+        if self.chosen.contains(name) {
+            let cells = vec![PlacedCell { column: self.positions[name], json: json.into() }];
+            return Placed { member, cells, has_rest: false };
+        }
         let column = match json.as_bytes().first() {
             None | Some(b'n') => None,
             Some(b'"') => self.place_text(name, json),
@@ -304,6 +361,7 @@ impl Layout {
         sample.iter_mut().for_each(|sample| sample.others += 1);
         let new = match sample {
             _ if old == data_type => return Some(position),
+            None if self.target == Target::Iceberg => kept_or_promoted(old, data_type)?,
             None => wider(old, data_type)?,
             Some(Sample { others: 1, .. }) => data_type.clone(),
             Some(_) if fits_text(old) && fits_text(data_type) => wider(old, data_type).unwrap_or(DataType::Text),
@@ -328,7 +386,30 @@ impl Layout {
 
 /// A type for the values of both, which readers can take for the `old` one in earlier files.
 fn wider(old: &DataType, new: &DataType) -> Option<DataType> {
-    if holds_as_text(old, new) { Some(old.clone()) } else { wider_number(old, new) }
+    if holds_as_text(old, new) { Some(old.clone()) } else { Promotions::Any.wider_number(old, new) }
+}
+
+/// The same in an Iceberg table. A column of numbers that cannot become wider still takes those that fit it.
+fn kept_or_promoted(old: &DataType, new: &DataType) -> Option<DataType> {
+    let is_numeric = |data_type| Promotions::Any.wider_number(data_type, data_type).is_some();
+    let takes_some = holds_as_text(old, new) || is_numeric(old) && is_numeric(new);
+    let promoted = Promotions::Iceberg.wider_number(old, new).filter(|_| !matches!(old, DataType::Decimal { .. }));
+    promoted.or_else(|| takes_some.then(|| old.clone()))
+}
+
+/// The members of `tags` and `fields` in place of these two.
+fn tags_and_fields(member: JsonMember<'_>) -> Vec<JsonMember<'_>> {
+    let inner = matches!(&*member.name, "tags" | "fields").then(|| json_members(member.json));
+    inner.flatten().unwrap_or_else(|| vec![member])
+}
+
+/// The number of these fields, with those of their records.
+fn nested_count(fields: &[DataField]) -> usize {
+    let count_of = |field: &DataField| match field.data_type.innermost() {
+        DataType::Record(inner) => 1 + nested_count(inner),
+        _ => 1,
+    };
+    fields.iter().map(count_of).sum()
 }
 
 fn is_number(data_type: &DataType) -> bool {

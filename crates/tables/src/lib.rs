@@ -1,4 +1,5 @@
-//! Writes the messages of a stream as Parquet files into a folder. It knows no client and no server.
+//! Writes the messages of a stream as Parquet files, into the folder of an export or for an [Iceberg](iceberg) table. It
+//! knows no client and no server.
 //!
 //! | part | job |
 //! |---|---|
@@ -16,8 +17,10 @@ mod columns;
 mod description;
 mod error;
 mod evolution;
+mod field_ids;
 mod file;
 mod folder;
+pub mod iceberg;
 mod layout;
 mod options;
 mod renames;

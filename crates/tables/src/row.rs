@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use liftbridge_ingest_formats::{JsonMember, json_members, json_string};
-use liftbridge_schemas::{DataType, Decoded};
+use liftbridge_ingest_formats::{FORMAT_HEADER, Format, JsonMember, json_members, json_string};
+use liftbridge_schemas::{DataField, DataType, Decoded};
 use liftbridge_types::{Offset, Timestamp};
 use serde_json::json;
 
@@ -30,6 +30,12 @@ pub(crate) const TAIL: [(&str, DataType); 6] = [
     ("error", DataType::Text),
     ("rest", DataType::Json),
 ];
+
+/// All columns of a file.
+pub(crate) fn with_head_and_tail(fields: &[DataField], prefix: &str) -> Vec<DataField> {
+    let prefixed = |(name, data_type)| DataField::new(format!("{prefix}{name}"), data_type);
+    [&HEAD.map(prefixed)[..], fields, &TAIL.map(prefixed)].concat()
+}
 
 /// The column that a table has once a key has a schema.
 pub(crate) const DECODED_KEY: &str = "key_decoded";
@@ -105,6 +111,11 @@ impl<'a> Content<'a> {
 }
 
 impl Row<'_> {
+    /// Whether the server has made it of a line of InfluxDB's protocol.
+    pub(crate) fn is_line_protocol(&self) -> bool {
+        self.headers.contains(&(FORMAT_HEADER.as_bytes(), Format::LineProtocol.name().as_bytes()))
+    }
+
     /// The cells of [`HEAD`].
     pub(crate) fn head(&self) -> [Option<Cell>; HEAD.len()] {
         let micros = |time: Timestamp| Cell::Long(time.as_nanos().div_euclid(1000));

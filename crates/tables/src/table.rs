@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 use std::fmt;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use liftbridge_schemas::{DataField, NamedTypes};
@@ -56,7 +57,7 @@ pub struct Table {
 }
 
 struct OpenFile {
-    parquet: ParquetFile,
+    parquet: ParquetFile<File>,
     name: FileName,
     columns: Vec<DataField>,
     rows: u64,

@@ -154,6 +154,14 @@ impl Folder {
         read.map_err(|error| if error.is_not_found() { self.lost(name, "missing") } else { error })
     }
 
+    /// `None` if the store does not have the object.
+    pub(crate) async fn size(&self, name: &str) -> Result<Option<u64>, ArchiveError> {
+        match self.store.size(&self.full(name)).await.map_err(ArchiveError::from) {
+            Err(error) if error.is_not_found() => self.check_marker().await.map(|()| None),
+            size => size.map(Some),
+        }
+    }
+
     pub(crate) async fn get_if_there(&self, name: &str) -> Result<Option<Bytes>, ArchiveError> {
         match self.store.get(&self.full(name), None).await.map_err(ArchiveError::from) {
             Err(error) if error.is_not_found() => Ok(None),

@@ -27,6 +27,7 @@ mod round;
 mod simulation;
 mod store;
 mod sweep;
+mod table_folder;
 mod verify;
 
 pub use archives::Archives;
@@ -41,4 +42,5 @@ pub use retention::Size;
 pub use round::{Committer, Job, LeaderLog, LogRead, Round, Uploads};
 pub use store::{Cause, Listed, Operation, Store, StoreError, StoreFuture, Stores};
 pub use sweep::Swept;
+pub use table_folder::TableFolder;
 pub use verify::Verified;

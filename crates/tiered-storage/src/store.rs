@@ -1,4 +1,4 @@
-//! The four operations that an archive needs of an object store, and their errors.
+//! The operations that an archive needs of an object store, and their errors.
 
 use std::fmt;
 use std::ops::Range;
@@ -19,6 +19,8 @@ pub trait Store: fmt::Debug + Send + Sync {
     fn put<'a>(&'a self, name: &'a str, content: Bytes) -> StoreFuture<'a, ()>;
     /// Reads an object, or the part of a range that the object has.
     fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, Bytes>;
+    /// The size of an object.
+    fn size<'a>(&'a self, name: &'a str) -> StoreFuture<'a, u64>;
     /// The objects in a folder and below it, by their names within it.
     fn list<'a>(&'a self, folder: &'a str) -> StoreFuture<'a, Vec<Listed>>;
     /// The names of the outermost folders.

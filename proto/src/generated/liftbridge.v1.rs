@@ -5085,7 +5085,7 @@ pub struct MetadataCommand {
     pub version: u32,
     #[prost(
         oneof = "metadata_command::Command",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59"
     )]
     pub command: ::core::option::Option<metadata_command::Command>,
 }
@@ -5221,6 +5221,11 @@ pub mod metadata_command {
         /// From feature level 24 on.
         #[prost(message, tag = "57")]
         ReportUnreachable(super::ReportUnreachableCommand),
+        /// From feature level 28 on.
+        #[prost(message, tag = "58")]
+        PutTable(super::TableState),
+        #[prost(message, tag = "59")]
+        TableWriter(super::TableWriterCommand),
     }
 }
 /// Raises the feature level although some servers hold it.
@@ -5851,6 +5856,9 @@ pub struct MetadataState {
     pub placement: ::core::option::Option<PlacementState>,
     #[prost(message, optional, tag = "18")]
     pub agreed_settings: ::core::option::Option<AgreedSettingsState>,
+    /// By id.
+    #[prost(message, repeated, tag = "19")]
+    pub tables: ::prost::alloc::vec::Vec<TableState>,
 }
 /// Activity events that are not published yet.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6440,6 +6448,8 @@ pub struct Catalogue {
     pub cursors: ::prost::alloc::vec::Vec<CataloguedCursor>,
     #[prost(message, repeated, tag = "10")]
     pub queues: ::prost::alloc::vec::Vec<QueueState>,
+    #[prost(message, repeated, tag = "11")]
+    pub tables: ::prost::alloc::vec::Vec<TableState>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CataloguedStream {
@@ -6721,6 +6731,155 @@ pub struct PlacementState {
     #[prost(bool, tag = "7")]
     pub few_voters: bool,
 }
+/// An Iceberg table. In a command, `version` is that of the table that it replaces, or 0 for a new one, and the fields
+/// from `epoch` on are ignored.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TableState {
+    /// A UUID of 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub id: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "5")]
+    pub stream_id: u64,
+    #[prost(int64, tag = "6")]
+    pub created_at: i64,
+    #[prost(message, optional, tag = "7")]
+    pub archive: ::core::option::Option<ArchiveLocation>,
+    #[prost(string, tag = "8")]
+    pub location: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "9")]
+    pub creator: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "10")]
+    pub owner: ::core::option::Option<QueueOwnerState>,
+    #[prost(uint64, tag = "11")]
+    pub every_millis: u64,
+    #[prost(uint64, optional, tag = "12")]
+    pub keep_millis: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "13")]
+    pub snapshots_millis: u64,
+    /// By name.
+    #[prost(message, repeated, tag = "14")]
+    pub columns: ::prost::alloc::vec::Vec<TableColumnState>,
+    #[prost(bool, tag = "15")]
+    pub allows_unencrypted: bool,
+    /// Both by partition.
+    #[prost(message, repeated, tag = "16")]
+    pub skips: ::prost::alloc::vec::Vec<TableOffsetState>,
+    #[prost(message, repeated, tag = "17")]
+    pub restored_ends: ::prost::alloc::vec::Vec<TableOffsetState>,
+    #[prost(enumeration = "TableLife", tag = "18")]
+    pub life: i32,
+    #[prost(uint64, tag = "19")]
+    pub epoch: u64,
+    #[prost(string, optional, tag = "20")]
+    pub trouble: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "21")]
+    pub contents: ::core::option::Option<TableContentsState>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TableColumnState {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub r#type: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TableOffsetState {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TableContentsState {
+    /// The name of the newest `metadata.json` within the table's folder.
+    #[prost(string, tag = "1")]
+    pub metadata: ::prost::alloc::string::String,
+    #[prost(int64, tag = "2")]
+    pub updated_at: i64,
+    #[prost(uint64, tag = "3")]
+    pub rows: u64,
+    #[prost(uint64, tag = "4")]
+    pub files: u64,
+    #[prost(uint64, tag = "5")]
+    pub bytes: u64,
+    #[prost(uint64, tag = "6")]
+    pub undecoded_rows: u64,
+    #[prost(uint64, tag = "7")]
+    pub missed_offsets: u64,
+    #[prost(uint64, tag = "8")]
+    pub reused_offsets: u64,
+    #[prost(uint64, repeated, tag = "9")]
+    pub next_offsets: ::prost::alloc::vec::Vec<u64>,
+}
+/// What the writer of a table proposes.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TableWriterCommand {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub id: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub epoch: u64,
+    #[prost(oneof = "table_writer_command::Action", tags = "3, 4, 5")]
+    pub action: ::core::option::Option<table_writer_command::Action>,
+}
+/// Nested message and enum types in `TableWriterCommand`.
+pub mod table_writer_command {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Action {
+        /// Always true.
+        #[prost(bool, tag = "3")]
+        Claim(bool),
+        #[prost(message, tag = "4")]
+        Commit(super::TableCommitState),
+        /// Empty if the trouble is over.
+        #[prost(string, tag = "5")]
+        Report(::prost::alloc::string::String),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TableCommitState {
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    #[prost(string, optional, tag = "2")]
+    pub predecessor: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "3")]
+    pub contents: ::core::option::Option<TableContentsState>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum TableLife {
+    Alive = 0,
+    Deleting = 1,
+    /// Only in a command.
+    Gone = 2,
+}
+impl TableLife {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Alive => "TABLE_LIFE_ALIVE",
+            Self::Deleting => "TABLE_LIFE_DELETING",
+            Self::Gone => "TABLE_LIFE_GONE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "TABLE_LIFE_ALIVE" => Some(Self::Alive),
+            "TABLE_LIFE_DELETING" => Some(Self::Deleting),
+            "TABLE_LIFE_GONE" => Some(Self::Gone),
+            _ => None,
+        }
+    }
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RaftMessage {
     /// The kinds are listed in the codec of `metadata-raft`.
@@ -6878,6 +7037,170 @@ pub struct RejectedLastInSync {
     pub broker: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub partitions: u32,
+}
+/// An absent setting stays as it is, or has its default in a new table. Times are texts such as `90s` or `365d`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TableSettings {
+    /// The time between two rounds, from 5 seconds to an hour.
+    #[prost(string, optional, tag = "1")]
+    pub every: ::core::option::Option<::prost::alloc::string::String>,
+    /// Older days are dropped. `forever` keeps all.
+    #[prost(string, optional, tag = "2")]
+    pub keep: ::core::option::Option<::prost::alloc::string::String>,
+    /// How far back readers can go.
+    #[prost(string, optional, tag = "3")]
+    pub snapshots: ::core::option::Option<::prost::alloc::string::String>,
+    /// Columns with a fixed type. In a change, they are added to the present ones.
+    #[prost(message, repeated, tag = "4")]
+    pub columns: ::prost::alloc::vec::Vec<TableColumn>,
+    /// Whether the table may have the messages of an encrypted stream, although its files are not encrypted.
+    #[prost(bool, optional, tag = "5")]
+    pub unencrypted: ::core::option::Option<bool>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TableColumn {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Iceberg's name of the type, such as `long` or `list<string>`.
+    #[prost(string, tag = "2")]
+    pub r#type: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CreateTableRequest {
+    #[prost(string, tag = "1")]
+    pub stream: ::prost::alloc::string::String,
+    /// Empty: the name of the stream, with `_` for each character that a table's name cannot have.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub settings: ::core::option::Option<TableSettings>,
+    /// A position such as `new` or `-1h`. Empty: the oldest message.
+    #[prost(string, tag = "4")]
+    pub from: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AlterTableRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub settings: ::core::option::Option<TableSettings>,
+    /// Makes the client the owner, with whose rights and quotas the servers read the stream.
+    #[prost(bool, tag = "3")]
+    pub take_ownership: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SeekTableRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Absent: all partitions.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
+    /// A position such as `1200`, `new` or `-1h`.
+    #[prost(string, tag = "3")]
+    pub to: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SeekTableResponse {
+    /// The number of offsets that the table is going to skip.
+    #[prost(uint64, tag = "1")]
+    pub skipped: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteTableRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Leaves the files in the store, for another catalog.
+    #[prost(bool, tag = "2")]
+    pub keep_files: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteTableResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListTablesRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListTablesResponse {
+    /// By name.
+    #[prost(message, repeated, tag = "1")]
+    pub tables: ::prost::alloc::vec::Vec<Table>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeTableRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeTableResponse {
+    #[prost(message, optional, tag = "1")]
+    pub table: ::core::option::Option<Table>,
+    /// Empty if the table has no metadata yet, or if that cannot be read.
+    #[prost(message, repeated, tag = "2")]
+    pub columns: ::prost::alloc::vec::Vec<TableColumn>,
+    /// Why the columns are not known.
+    #[prost(string, optional, tag = "3")]
+    pub columns_trouble: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "4")]
+    pub partitions: ::prost::alloc::vec::Vec<TablePartition>,
+    /// The address of the REST catalog on the called server. Absent if its HTTP API is off.
+    #[prost(string, optional, tag = "5")]
+    pub catalog: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Table {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub stream: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub is_stream_deleted: bool,
+    #[prost(string, optional, tag = "4")]
+    pub owner: ::core::option::Option<::prost::alloc::string::String>,
+    /// All are present.
+    #[prost(message, optional, tag = "5")]
+    pub settings: ::core::option::Option<TableSettings>,
+    /// The server that writes it.
+    #[prost(string, optional, tag = "6")]
+    pub writer: ::core::option::Option<::prost::alloc::string::String>,
+    /// Why it waits.
+    #[prost(string, optional, tag = "7")]
+    pub trouble: ::core::option::Option<::prost::alloc::string::String>,
+    /// The messages that are not in it yet. Absent if a partition's leader has not answered.
+    #[prost(uint64, optional, tag = "8")]
+    pub lag: ::core::option::Option<u64>,
+    /// Absent until its writer has begun.
+    #[prost(message, optional, tag = "9")]
+    pub contents: ::core::option::Option<TableContents>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TableContents {
+    #[prost(string, tag = "1")]
+    pub metadata_location: ::prost::alloc::string::String,
+    /// In nanoseconds since 1970.
+    #[prost(int64, tag = "2")]
+    pub updated_at: i64,
+    #[prost(uint64, tag = "3")]
+    pub rows: u64,
+    #[prost(uint64, tag = "4")]
+    pub files: u64,
+    #[prost(uint64, tag = "5")]
+    pub bytes: u64,
+    /// How many rows with an `_error` it has ever got.
+    #[prost(uint64, tag = "6")]
+    pub undecoded_rows: u64,
+    /// The offsets that were skipped, or removed before it read them.
+    #[prost(uint64, tag = "7")]
+    pub missed_offsets: u64,
+    /// The offsets that it has read again, because the log had lost their first messages.
+    #[prost(uint64, tag = "8")]
+    pub reused_offsets: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TablePartition {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    #[prost(uint64, tag = "2")]
+    pub next_offset: u64,
+    #[prost(uint64, optional, tag = "3")]
+    pub lag: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListAttentionRequest {}
@@ -8414,6 +8737,151 @@ pub mod operations_client {
                 .insert(GrpcMethod::new("liftbridge.v1.Operations", "KickMqttSession"));
             crate::untyped::call(&mut self.inner, req, path, codec).await
         }
+        /// Makes an Iceberg table of a stream. Any server answers this call and the next five. They need feature level 28.
+        /// ALREADY_EXISTS: a table has the name. FAILED_PRECONDITION: the cluster has no object store.
+        pub async fn create_table(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateTableRequest>,
+        ) -> std::result::Result<tonic::Response<super::Table>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::untyped::UntypedCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/CreateTable",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "CreateTable"));
+            crate::untyped::call(&mut self.inner, req, path, codec).await
+        }
+        /// Changes the settings of a table. NOT_FOUND: there is no such table.
+        pub async fn alter_table(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AlterTableRequest>,
+        ) -> std::result::Result<tonic::Response<super::Table>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::untyped::UntypedCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/AlterTable",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "AlterTable"));
+            crate::untyped::call(&mut self.inner, req, path, codec).await
+        }
+        /// Lets a table skip messages. It never goes back.
+        pub async fn seek_table(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SeekTableRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SeekTableResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::untyped::UntypedCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/SeekTable",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "SeekTable"));
+            crate::untyped::call(&mut self.inner, req, path, codec).await
+        }
+        /// Deletes a table. Its files are removed in the background.
+        pub async fn delete_table(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteTableRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteTableResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::untyped::UntypedCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/DeleteTable",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "DeleteTable"));
+            crate::untyped::call(&mut self.inner, req, path, codec).await
+        }
+        /// The tables that the client may read.
+        pub async fn list_tables(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListTablesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTablesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::untyped::UntypedCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/ListTables",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "ListTables"));
+            crate::untyped::call(&mut self.inner, req, path, codec).await
+        }
+        /// One table, with its columns and partitions.
+        pub async fn describe_table(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeTableRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeTableResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::untyped::UntypedCodec;
+            let path = http::uri::PathAndQuery::from_static(
+                "/liftbridge.v1.Operations/DescribeTable",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("liftbridge.v1.Operations", "DescribeTable"));
+            crate::untyped::call(&mut self.inner, req, path, codec).await
+        }
         /// What needs an operator's attention, as far as the client may see it. Any server answers.
         pub async fn list_attention(
             &mut self,
@@ -8684,6 +9152,49 @@ pub mod operations_server {
             request: tonic::Request<super::KickMqttSessionRequest>,
         ) -> std::result::Result<
             tonic::Response<super::KickMqttSessionResponse>,
+            tonic::Status,
+        >;
+        /// Makes an Iceberg table of a stream. Any server answers this call and the next five. They need feature level 28.
+        /// ALREADY_EXISTS: a table has the name. FAILED_PRECONDITION: the cluster has no object store.
+        async fn create_table(
+            &self,
+            request: tonic::Request<super::CreateTableRequest>,
+        ) -> std::result::Result<tonic::Response<super::Table>, tonic::Status>;
+        /// Changes the settings of a table. NOT_FOUND: there is no such table.
+        async fn alter_table(
+            &self,
+            request: tonic::Request<super::AlterTableRequest>,
+        ) -> std::result::Result<tonic::Response<super::Table>, tonic::Status>;
+        /// Lets a table skip messages. It never goes back.
+        async fn seek_table(
+            &self,
+            request: tonic::Request<super::SeekTableRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SeekTableResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a table. Its files are removed in the background.
+        async fn delete_table(
+            &self,
+            request: tonic::Request<super::DeleteTableRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteTableResponse>,
+            tonic::Status,
+        >;
+        /// The tables that the client may read.
+        async fn list_tables(
+            &self,
+            request: tonic::Request<super::ListTablesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTablesResponse>,
+            tonic::Status,
+        >;
+        /// One table, with its columns and partitions.
+        async fn describe_table(
+            &self,
+            request: tonic::Request<super::DescribeTableRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeTableResponse>,
             tonic::Status,
         >;
         /// What needs an operator's attention, as far as the client may see it. Any server answers.
@@ -9637,6 +10148,276 @@ pub mod operations_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = KickMqttSessionSvc(inner);
+                        let codec = crate::untyped::UntypedCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Operations/CreateTable" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateTableSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::CreateTableRequest>
+                    for CreateTableSvc<T> {
+                        type Response = super::Table;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateTableRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::create_table(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateTableSvc(inner);
+                        let codec = crate::untyped::UntypedCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Operations/AlterTable" => {
+                    #[allow(non_camel_case_types)]
+                    struct AlterTableSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::AlterTableRequest>
+                    for AlterTableSvc<T> {
+                        type Response = super::Table;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AlterTableRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::alter_table(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AlterTableSvc(inner);
+                        let codec = crate::untyped::UntypedCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Operations/SeekTable" => {
+                    #[allow(non_camel_case_types)]
+                    struct SeekTableSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::SeekTableRequest>
+                    for SeekTableSvc<T> {
+                        type Response = super::SeekTableResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SeekTableRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::seek_table(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SeekTableSvc(inner);
+                        let codec = crate::untyped::UntypedCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Operations/DeleteTable" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteTableSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::DeleteTableRequest>
+                    for DeleteTableSvc<T> {
+                        type Response = super::DeleteTableResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteTableRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::delete_table(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteTableSvc(inner);
+                        let codec = crate::untyped::UntypedCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Operations/ListTables" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListTablesSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::ListTablesRequest>
+                    for ListTablesSvc<T> {
+                        type Response = super::ListTablesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListTablesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::list_tables(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListTablesSvc(inner);
+                        let codec = crate::untyped::UntypedCodec;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::untyped::UntypedService::new(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/liftbridge.v1.Operations/DescribeTable" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeTableSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::DescribeTableRequest>
+                    for DescribeTableSvc<T> {
+                        type Response = super::DescribeTableResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeTableRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::describe_table(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeTableSvc(inner);
                         let codec = crate::untyped::UntypedCodec;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

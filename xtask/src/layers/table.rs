@@ -216,7 +216,7 @@ pub(super) const LAYERS: &[Layer] = &[
             "liftbridge-tiered-storage",
             "liftbridge-schemas",
         ]),
-        never: &["tonic", "prost", "axum", "hyper"],
+        never: &["tonic", "prost", "axum", "hyper", "parquet"],
     },
     Layer {
         name: "liftbridge-gate",
@@ -404,6 +404,22 @@ pub(super) const LAYERS: &[Layer] = &[
         never: &["axum", "hyper", "raft", "rand"],
     },
     Layer {
+        name: "liftbridge-table-writer",
+        may_use: MayUse::Only(&[
+            "liftbridge-auth",
+            "liftbridge-types",
+            "liftbridge-pool",
+            "liftbridge-commitlog",
+            "liftbridge-metadata-raft",
+            "liftbridge-tiered-storage",
+            "liftbridge-ingest-formats",
+            "liftbridge-schemas",
+            "liftbridge-tables",
+            "liftbridge-broker",
+        ]),
+        never: &["tonic", "prost", "axum", "hyper", "raft"],
+    },
+    Layer {
         name: "liftbridge-server-api",
         may_use: MayUse::Only(&[
             "liftbridge-boxed",
@@ -429,6 +445,7 @@ pub(super) const LAYERS: &[Layer] = &[
         may_use: MayUse::Only(&[
             "liftbridge-directories",
             "liftbridge-jetstream",
+            "liftbridge-table-writer",
             "liftbridge-mqtt",
             "liftbridge-transactions",
             "liftbridge-audit",

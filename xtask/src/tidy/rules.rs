@@ -21,6 +21,8 @@ const PURE: &[&str] = &[
     "crates/mqtt-state/src/",
     "crates/mqtt/src/machine",
     "crates/links/src/rules/",
+    "crates/table-writer/src/rules/",
+    "crates/tables/src/iceberg/",
 ];
 const IMPURE_CALLS: &[&str] = &[
     "Instant::now",

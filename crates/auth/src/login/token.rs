@@ -14,6 +14,8 @@ use crate::state::AccessState;
 
 /// `typ` in the header. It tells our tokens from those of an issuer.
 const KIND: &str = "liftbridge+jwt";
+/// A release that knows no tables ignores unknown claims, so only another `typ` keeps it from taking this for a login.
+const TABLE_KIND: &str = "liftbridge-table+jwt";
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
 /// The public half of a [`SigningKey`].
@@ -42,6 +44,8 @@ pub struct Claims {
     pub id: String,
     /// The end of the token. It is cut to whole seconds.
     pub expires_at: Timestamp,
+    /// If set, the token opens only the files of the table with this id.
+    pub table: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -56,6 +60,8 @@ struct Payload {
     tag: Option<u64>,
     jti: String,
     exp: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tbl: Option<String>,
 }
 
 impl SigningKey {
@@ -80,8 +86,10 @@ impl SigningKey {
             tag: claims.password_tag,
             jti: claims.id.clone(),
             exp: claims.expires_at.as_nanos() / NANOS_PER_SECOND,
+            tbl: claims.table.clone(),
         };
-        let header = format!(r#"{{"alg":"EdDSA","typ":"{KIND}","kid":"{}"}}"#, self.public().id());
+        let kind = if claims.table.is_some() { TABLE_KIND } else { KIND };
+        let header = format!(r#"{{"alg":"EdDSA","typ":"{kind}","kid":"{}"}}"#, self.public().id());
         let payload = serde_json::to_vec(&payload).expect("texts and numbers are always JSON");
         let signed = format!("{}.{}", URL_SAFE_NO_PAD.encode(header), URL_SAFE_NO_PAD.encode(payload));
         format!("{signed}.{}", URL_SAFE_NO_PAD.encode(self.0.sign(signed.as_bytes())))
@@ -97,7 +105,7 @@ impl fmt::Debug for SigningKey {
 impl Jws<'_> {
     /// Whether the token says that it is from a Liftbridge server.
     pub fn is_own(&self) -> bool {
-        self.kind.as_deref() == Some(KIND)
+        matches!(self.kind.as_deref(), Some(KIND | TABLE_KIND))
     }
 
     /// What the token says, if a server of this cluster has signed it and it has not expired.
@@ -117,7 +125,14 @@ impl Jws<'_> {
             return Err(InvalidToken::EXPIRED);
         }
         let identity = Identity { source, name: payload.sub.into(), groups: payload.groups.into() };
-        Ok(Claims { identity, user_version: payload.ver, password_tag: payload.tag, id: payload.jti, expires_at })
+        Ok(Claims {
+            identity,
+            user_version: payload.ver,
+            password_tag: payload.tag,
+            id: payload.jti,
+            expires_at,
+            table: payload.tbl,
+        })
     }
 }
 
@@ -135,10 +150,14 @@ mod tests {
         let known = TokenKey { server: "a".into(), key: key.public(), lifetime: Duration::from_secs(60), until: None };
         let state = AccessState { token_keys: Arc::new(vec![known]), ..AccessState::default() };
         let identity = Identity { groups: ["staff".to_owned()].into(), ..Identity::new(Source::Ldap, "ada") };
-        let claims = Claims { identity, user_version: 7, password_tag: Some(8), id: "t1".to_owned(), expires_at };
+        let claims =
+            Claims { identity, user_version: 7, password_tag: Some(8), id: "t1".to_owned(), expires_at, table: None };
         let check = |token: &str, cluster, now| Jws::split(token)?.own_claims(&state, cluster, now);
         let token = key.sign("c", &claims);
         assert_eq!(check(&token, "c", Timestamp::EPOCH), Ok(claims.clone()));
+        let of_table = Claims { table: Some("t".to_owned()), ..claims.clone() };
+        assert_eq!(check(&key.sign("c", &of_table), "c", Timestamp::EPOCH), Ok(of_table.clone()));
+        assert_eq!(Jws::split(&key.sign("c", &of_table)).unwrap().kind.as_deref(), Some(TABLE_KIND));
         assert_eq!(check(&token, "c", expires_at), Err(InvalidToken::EXPIRED));
         assert_eq!(check(&token, "d", Timestamp::EPOCH), Err(InvalidToken::MALFORMED));
         let foreign = SigningKey::new(&[2; 32]).sign("c", &claims);

@@ -80,6 +80,8 @@ pub struct StorageTroubles {
     pub schema_trouble: Option<String>,
     /// Which links need an operator.
     pub link_trouble: Option<String>,
+    /// How many of the tables that it writes are in trouble.
+    pub table_trouble: Option<String>,
     /// A text for operators if messages have timestamps ahead of this broker's clock; `None` = no such message is
     /// known.
     pub clock_trouble: Option<String>,

@@ -16,6 +16,7 @@ use crate::broker::AdminCalls;
 use crate::links::LINKS_NEED_ATTENTION;
 use crate::reports::{GroupLag, ReportTopic, ServerReport};
 use crate::samples::{Reader, Reading};
+use crate::tables::TABLES_WAIT;
 use crate::viewer::Viewer;
 
 /// A group in the streams that the viewer may see.
@@ -54,6 +55,7 @@ impl AdminCalls<'_> {
             of_mqtt.is_partial || !surveyed.iter().all(|(_, it)| matches!(it, Ok(Some(it)) if is_whole(it)));
         let reports = Vec::from_iter(surveyed.into_iter().filter_map(|(_, reported)| reported.ok()?));
         items.extend(of_mqtt.items);
+        items.extend(self.broker.tables().attention(viewer));
         items.extend(self.group_attention(request, viewer, &reports));
         let is_visible = |item: &AttentionItem| match item.kind {
             AttentionKind::Queue | AttentionKind::DeadLetters => viewer.may_describe(&item.name),
@@ -65,6 +67,9 @@ impl AdminCalls<'_> {
         // The line of a link says more than that of its server. An older release has only the latter.
         if items.iter().any(|item| item.kind == AttentionKind::Link) {
             items.retain(|item| !item.text.contains(LINKS_NEED_ATTENTION));
+        }
+        if items.iter().any(|item| item.kind == AttentionKind::Table) {
+            items.retain(|item| item.kind != AttentionKind::Server || !item.text.contains(TABLES_WAIT));
         }
         items.sort_by(|one, other| one.kind.cmp(&other.kind).then_with(|| one.name.cmp(&other.name)));
         let count = items.len() as u64;

@@ -54,6 +54,7 @@ impl AdminCalls<'_> {
             super::queue_metrics::show_stuck_copies(&self.node.queues);
             super::schema_metrics::show_checks(self.node);
             super::link_metrics::show_links(&self.node.linked_streams());
+            self.broker.tables().show_metrics();
         }
         if let Some(links) = self.node.link_service() {
             super::link_metrics::show_readiness(&links.failover_readiness());

@@ -179,6 +179,7 @@ impl AdminCalls<'_> {
             .chain(storage.queue_trouble)
             .chain(storage.schema_trouble)
             .chain(storage.link_trouble)
+            .chain(storage.table_trouble)
             .chain(storage.differences)
             .chain(storage.config_troubles)
             .chain(of_archive)

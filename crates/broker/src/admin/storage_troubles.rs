@@ -54,6 +54,7 @@ impl Node {
             queue_trouble: self.queues.trouble(),
             schema_trouble: self.schema_trouble(),
             link_trouble: self.link_trouble(),
+            table_trouble: self.table_trouble(),
             clock_trouble: self.replicas.host.clock_trouble(),
             differences,
             config_troubles: config_troubles.lines,

@@ -1,5 +1,5 @@
 //! Creates streams from an archive. `state` reads and `plan` checks, this file changes the cluster, and `positions`,
-//! `queues`, `schemas` and `rights` add the rest.
+//! `queues`, `schemas`, `rights` and `tables` add the rest.
 
 mod mqtt;
 mod plan;
@@ -9,6 +9,7 @@ mod rights;
 mod schemas;
 mod source;
 mod state;
+mod tables;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -152,12 +153,17 @@ async fn carry_out(node: &Arc<Node>, plan: &Plan, schemas: Schemas) -> Result<Ve
     for Planned { stream, .. } in plan.streams.iter().filter(|_| !is_mount) {
         node.change_inflow(&stream.definition.name, is_copied(mode, stream).then_some(Inflow::Copy)).await?;
     }
+    let mut is_adopted = false;
     if mode == RestoreMode::Adopt {
         let cluster_id = node.member.metadata.state().cluster_id().to_owned();
         let closed = plan.folder.close(&cluster_id).await;
+        is_adopted = closed.is_ok();
         notes.extend(
             closed.err().map(|error| format!("the streams are restored, but the archive is not adopted: {error}")),
         );
+    }
+    if !is_mount {
+        notes.extend(Broker::of(Arc::clone(node)).tables().restore(plan, &ids, is_adopted).await);
     }
     let copy_end = Instant::now() + COPY_TIMEOUT;
     for planned in plan.streams.iter().filter(|_| !is_mount) {

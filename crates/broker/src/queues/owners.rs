@@ -9,7 +9,7 @@ use liftbridge_metadata_raft::{QUEUE_OWNERS_LEVEL, Queue, QueueOwner};
 use liftbridge_queues::{QueueError, retry_stream};
 
 use super::targets_of;
-use crate::access_follower::Principal;
+use crate::access_follower::{AbsentOwner, Principal};
 use crate::broker::QueueCalls;
 
 /// Give a queue another owner.
@@ -74,7 +74,12 @@ impl QueueCalls<'_> {
     async fn on_behalf_of(self, owner: Option<QueueOwner>) -> Result<OnBehalf, String> {
         let Some(owner) = owner else { return Ok(OnBehalf(None)) };
         let gate = self.node.access.follower().ok_or("the server is starting")?;
-        Ok(OnBehalf(Some(gate.principal_of(owner).await?)))
+        let name = owner.name().escape_debug();
+        let user = gate.principal_of(owner.clone()).await.map_err(|absent| match absent {
+            AbsentOwner::Removed => format!("the owner `{name}` of the queue can no longer log in: run `queues give`"),
+            AbsentOwner::Unknown(reason) => format!("the owner `{name}` of the queue cannot be looked up: {reason}"),
+        });
+        Ok(OnBehalf(Some(user?)))
     }
 
     /// Lets the server read one message of `source` for a copy. The wait for the owner's quotas comes before the read,

@@ -1,5 +1,7 @@
 //! Decodes the messages of one read for one client.
 
+mod exact;
+
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -15,6 +17,7 @@ use liftbridge_schemas::{
 use liftbridge_types::{Header, SchemaName, SchemaSettings};
 use tokio::time::Instant;
 
+pub use self::exact::{MessagePart, NotDecoded};
 use super::lookups::{Freshness, Lookups, NAMES_MAX, TIMEOUT};
 use crate::broker::SchemaCalls;
 
@@ -137,26 +140,37 @@ impl Decoding {
     }
 
     fn decode_key(&self, record: &Record) -> Option<Decoded> {
-        let key = key_of(record)?;
-        self.other_registries.check(key, record.time, |name| last_header(record, name)).ok()?;
-        self.keys.for_key(key, self).ok()??.decode(key, self).ok()
+        self.key_by(record, self).ok()?
     }
 
     fn decode_value(&self, record: &Record) -> Option<Result<Decoded, String>> {
-        let value = value_of(record);
-        let headers = record.headers.iter().map(|it| (&it.name[..], &it.value[..]));
-        if !self.decoder.has_work(value, || empty_means_null(record.key.is_some(), headers)) {
-            return None;
-        }
-        if let Err(reason) = self.other_registries.check(value, record.time, |name| last_header(record, name)) {
-            return Some(Err(reason));
-        }
-        Some(self.decoder.decode(value, self).map_err(|error| match error {
+        Some(self.value_by(record, self)?.map_err(|error| match error {
             ValidateError::Mismatch(reason) => reason,
             ValidateError::NeedsLookup(name) => {
                 self.lookups.failure(&name).unwrap_or("the registry has changed: read again").to_owned()
             }
         }))
+    }
+
+    /// `None` if the message has no key with a schema.
+    fn key_by(&self, record: &Record, answers: &dyn SchemaLookup) -> Result<Option<Decoded>, ValidateError> {
+        let Some(key) = key_of(record) else { return Ok(None) };
+        self.check_registry(key, record)?;
+        self.keys.for_key(key, answers)?.map(|decoder| decoder.decode(key, answers)).transpose()
+    }
+
+    /// `None` for a tombstone.
+    fn value_by(&self, record: &Record, answers: &dyn SchemaLookup) -> Option<Result<Decoded, ValidateError>> {
+        let value = value_of(record);
+        let headers = record.headers.iter().map(|it| (&it.name[..], &it.value[..]));
+        let has_work = self.decoder.has_work(value, || empty_means_null(record.key.is_some(), headers));
+        has_work.then(|| self.check_registry(value, record).and_then(|()| self.decoder.decode(value, answers)))
+    }
+
+    fn check_registry(&self, part: Part<'_>, record: &Record) -> Result<(), ValidateError> {
+        self.other_registries
+            .check(part, record.time, |name| last_header(record, name))
+            .map_err(ValidateError::Mismatch)
     }
 }
 

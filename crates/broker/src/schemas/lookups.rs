@@ -103,6 +103,13 @@ impl Lookups {
         }
     }
 
+    /// Forgets the answers of this request if no further one fits.
+    pub(super) fn make_room(&mut self) {
+        if self.own.len() >= ANSWERS_MAX {
+            self.own.clear();
+        }
+    }
+
     /// Why some answer is missing, if one is.
     pub(super) fn any_failure(&self) -> Option<&str> {
         self.own.values().find_map(|answer| answer.as_ref().err().map(|error| error.text.as_str()))

@@ -166,6 +166,7 @@ pub(crate) async fn begin_node(
         queues: crate::queue_state::ActiveQueues::new(config.queues_bytes_max),
         mqtt_connections: Default::default(),
         schemas: crate::schema_state::SchemaState::new(config.schemas.clone()),
+        tables: Default::default(),
         compute: compute_pool(),
         jetstream: OnceLock::new(),
         access: AccessNotifier::default(),

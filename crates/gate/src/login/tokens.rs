@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use liftbridge_auth::{AccessChange, AccessState, Authorized, Claims, DecoyKey, InvalidToken, Jws, Source, TokenKey};
 use liftbridge_boxed::boxed;
+use liftbridge_broker::TableId;
 use liftbridge_types::Timestamp;
 
+use crate::caller::Caller;
 use crate::clock::now;
 use crate::gate::Shared;
 use crate::gate_session::GateSession;
@@ -16,6 +18,11 @@ use crate::refusal::{Refusal, RefusalKind};
 
 /// How long a server waits for a key or a password that a token's server already has.
 const CATCH_UP_TIME: Duration = Duration::from_secs(1);
+/// Readers of Iceberg get a token when they load a table, and no new one while their query runs.
+const TABLE_TOKEN_LIFETIME: Duration = Duration::from_hours(1);
+
+const NOT_FOR_THIS: InvalidToken =
+    InvalidToken("the files of a table take only its own token, and that opens nothing else");
 
 /// A token for `Authorization: Bearer`.
 pub struct Token {
@@ -39,8 +46,8 @@ impl Shared {
             return Ok(());
         }
         broker.ready().map_err(Refusal::Unavailable)?;
-        let key =
-            TokenKey { server: broker.id().as_str().into(), key, lifetime: self.config.token_lifetime, until: None };
+        let lifetime = self.config.token_lifetime.max(TABLE_TOKEN_LIFETIME);
+        let key = TokenKey { server: broker.id().as_str().into(), key, lifetime, until: None };
         let change = AccessChange::PutTokenKey { key, decoy_key: DecoyKey(rand::random()), at: now() };
         let registered = broker.access().change_access(Authorized::internal(change)).await;
         registered
@@ -48,9 +55,18 @@ impl Shared {
             .map_err(|error| Refusal::Unavailable(format!("this server cannot give tokens yet: {error}")))
     }
 
-    fn own_login(&self, state: &AccessState, token: &Jws<'_>, cluster_id: &str) -> Result<Login, InvalidToken> {
-        let Claims { identity, user_version, password_tag, id, expires_at } =
+    fn own_login(
+        &self,
+        state: &AccessState,
+        token: &Jws<'_>,
+        cluster_id: &str,
+        wanted_table: Option<&str>,
+    ) -> Result<Login, InvalidToken> {
+        let Claims { identity, user_version, password_tag, id, expires_at, table } =
             token.own_claims(state, cluster_id, now())?;
+        if table.as_deref() != wanted_table {
+            return Err(NOT_FOR_THIS);
+        }
         let password_digest = self.store(identity.source).and_then(|store| store.digest_of(&identity.name));
         let has_same_password = password_tag.is_none() || password_tag == tag_of(state, password_digest);
         let login = Login {
@@ -93,7 +109,7 @@ impl GateSession {
         if login.expires_at.is_some() {
             return Err(Refusal::Malformed("a token is given for a name and a password"));
         }
-        self.sign(login, random_id(), now().plus(self.gate().config.token_lifetime)).await
+        self.sign(login, random_id(), now().plus(self.gate().config.token_lifetime), None).await
     }
 
     /// A token for a session, which begins with a password and lasts for `length` at most. A token of the session gives
@@ -111,15 +127,41 @@ impl GateSession {
         let seconds = id.split_once(SESSION_END).and_then(|(_, seconds)| seconds.parse().ok());
         let end =
             Timestamp::EPOCH.plus(Duration::from_secs(seconds.ok_or(Refusal::Malformed("this token is not renewed"))?));
-        self.sign(login, id, end.min(now().plus(self.gate().config.token_lifetime))).await
+        self.sign(login, id, end.min(now().plus(self.gate().config.token_lifetime)), None).await
     }
 
-    async fn sign(&self, login: &Login, id: String, expires_at: Timestamp) -> Result<Token, Refusal> {
+    /// A token that opens only the files of a table, for a client that may read it. The client's right is checked again
+    /// for each file. `None` for a client without a name, which needs no token.
+    ///
+    /// # Errors
+    /// When the cluster does not know this server's key.
+    #[boxed]
+    pub async fn table_token(&self, caller: &Caller, table: TableId) -> Result<Option<Token>, Refusal> {
+        if caller.identity().is_anonymous() {
+            return Ok(None);
+        }
+        let end = now().plus(TABLE_TOKEN_LIFETIME);
+        self.sign(&caller.0.login, random_id(), end, Some(table.to_string())).await.map(Some)
+    }
+
+    async fn sign(
+        &self,
+        login: &Login,
+        id: String,
+        expires_at: Timestamp,
+        table: Option<String>,
+    ) -> Result<Token, Refusal> {
         let gate = self.gate();
         gate.register_token_key().await?;
         let password_tag = tag_of(&gate.view().state, login.password_digest);
-        let claims =
-            Claims { identity: login.identity.clone(), user_version: login.user_version, password_tag, id, expires_at };
+        let claims = Claims {
+            identity: login.identity.clone(),
+            user_version: login.user_version,
+            password_tag,
+            id,
+            expires_at,
+            table,
+        };
         let text = gate.logins.signing_key.sign(&gate.broker()?.cluster_id(), &claims);
         Jws::split(&text)
             .map_err(|_| Refusal::Malformed("the user has too many groups for a token: send the password"))?;
@@ -127,9 +169,10 @@ impl GateSession {
         Ok(Token { text, expires_at })
     }
 
-    pub(super) async fn check_token(&self, token: &str) -> Result<Login, Refusal> {
+    pub(super) async fn check_token(&self, token: &str, table: Option<&str>) -> Result<Login, Refusal> {
         let checked = match (Jws::split(token), &self.gate().config.issuer) {
-            (Ok(token), _) if token.is_own() => self.check_own_token(&token).await?,
+            (Ok(token), _) if token.is_own() => self.check_own_token(&token, table).await?,
+            (Ok(_), _) if table.is_some() => Err(NOT_FOR_THIS),
             (Ok(token), Some(issuer)) => {
                 let verified = issuer.verify(&token, now()).await;
                 let verified = verified.map_err(|error| self.store_is_away(Source::Oidc, None, &error))?;
@@ -146,12 +189,16 @@ impl GateSession {
         })
     }
 
-    async fn check_own_token(&self, token: &Jws<'_>) -> Result<Result<Login, InvalidToken>, Refusal> {
+    async fn check_own_token(
+        &self,
+        token: &Jws<'_>,
+        table: Option<&str>,
+    ) -> Result<Result<Login, InvalidToken>, Refusal> {
         let gate = self.gate();
         let (cluster_id, mut changes) = (gate.broker()?.cluster_id(), gate.changes.subscribe());
         let end = tokio::time::Instant::now() + CATCH_UP_TIME;
         loop {
-            let checked = gate.own_login(&gate.view().state, token, &cluster_id);
+            let checked = gate.own_login(&gate.view().state, token, &cluster_id, table);
             let may_be_behind = checked.as_ref().is_err_and(|invalid| *invalid == InvalidToken::UNKNOWN_KEY);
             if !may_be_behind || tokio::time::timeout_at(end, changes.changed()).await.is_err() {
                 return Ok(checked);

@@ -175,6 +175,7 @@ impl Catalogue {
             access: (self.access.revision > 0).then(|| self.access.to_wire()),
             cursors: self.cursors.iter().cloned().map(cursor).collect(),
             queues: self.queues.iter().map(|queue| super::queues::encode(queue)).collect(),
+            tables: self.tables.iter().map(|table| super::tables::encode(table)).collect(),
         };
         message.encode_to_vec()
     }
@@ -219,6 +220,7 @@ impl Catalogue {
                 .into_iter()
                 .map(|wire| super::queues::decode(wire).map(Into::into))
                 .collect::<Result<_, _>>()?,
+            tables: super::tables::decode_all(wire.tables)?.iter().cloned().collect(),
             cursors: wire.cursors.into_iter().map(cursor).collect(),
         })
     }
@@ -269,11 +271,11 @@ fn decode_pointer(wire: v1::ArchivePointer) -> ArchivePointer {
     }
 }
 
-fn encode_location(location: &ArchiveLocation) -> v1::ArchiveLocation {
+pub(super) fn encode_location(location: &ArchiveLocation) -> v1::ArchiveLocation {
     v1::ArchiveLocation { cluster_id: location.cluster_id.clone(), url: location.url.clone() }
 }
 
-fn decode_location(v1::ArchiveLocation { cluster_id, url }: v1::ArchiveLocation) -> ArchiveLocation {
+pub(super) fn decode_location(v1::ArchiveLocation { cluster_id, url }: v1::ArchiveLocation) -> ArchiveLocation {
     ArchiveLocation { cluster_id, url }
 }
 

@@ -53,7 +53,7 @@ pub(super) fn decode_all(wires: Vec<v1::QueueState>) -> Result<Queues, DecodeErr
     Ok(queues)
 }
 
-fn encode_owner(owner: &QueueOwner) -> v1::QueueOwnerState {
+pub(super) fn encode_owner(owner: &QueueOwner) -> v1::QueueOwnerState {
     let name = owner.name().to_owned();
     match owner {
         QueueOwner::Client(Identity { source, groups, .. }) => {
@@ -63,7 +63,9 @@ fn encode_owner(owner: &QueueOwner) -> v1::QueueOwnerState {
     }
 }
 
-fn decode_owner(v1::QueueOwnerState { name, source, groups }: v1::QueueOwnerState) -> Result<QueueOwner, DecodeError> {
+pub(super) fn decode_owner(
+    v1::QueueOwnerState { name, source, groups }: v1::QueueOwnerState,
+) -> Result<QueueOwner, DecodeError> {
     let Some(source) = source else { return Ok(QueueOwner::Name(name.into())) };
     let source = Source::named(&source).ok_or(DecodeError::Missing { field: "source of a queue's owner" })?;
     Ok(QueueOwner::Client(Identity { source, name: name.into(), groups: groups.into() }))

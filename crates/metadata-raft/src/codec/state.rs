@@ -101,6 +101,7 @@ pub(crate) fn encode_snapshot(
             producers: producers::encode(state.producers()),
             archive: archive::encode_state(state.archive()),
             queues: state.queues().iter().map(|queue| queues::encode(queue)).collect(),
+            tables: state.tables().iter().map(|table| super::tables::encode(table)).collect(),
             links: super::links::encode_links(state.links()),
             linked_streams: super::links::encode_streams(state.links()),
             placement: balancing::encode_state(&state.placement),
@@ -160,6 +161,7 @@ pub(crate) fn decode_snapshot(bytes: &[u8]) -> Result<SnapshotContents, DecodeEr
             producers: Arc::new(producers::decode(state.producers)?),
             archive: archive::decode_state(state.archive.unwrap_or_default())?,
             queues: queues::decode_all(state.queues)?,
+            tables: super::tables::decode_all(state.tables)?,
             links: super::links::decode(&state.links, state.linked_streams)?,
             placement: balancing::decode_state(state.placement)?,
         }

@@ -42,6 +42,12 @@ calls! {
     "MeasureStreams" measure_streams on_measure_streams(MeasureStreamsRequest) -> MeasureStreamsResponse;
     "ListMqttSessions" list_mqtt_sessions on_list_mqtt_sessions(ListMqttSessionsRequest) -> ListMqttSessionsResponse;
     "KickMqttSession" kick_mqtt_session on_kick_mqtt_session(KickMqttSessionRequest) -> KickMqttSessionResponse;
+    "CreateTable" create_table on_create_table(CreateTableRequest) -> Table;
+    "AlterTable" alter_table on_alter_table(AlterTableRequest) -> Table;
+    "SeekTable" seek_table on_seek_table(SeekTableRequest) -> SeekTableResponse;
+    "DeleteTable" delete_table on_delete_table(DeleteTableRequest) -> DeleteTableResponse;
+    "ListTables" list_tables on_list_tables(ListTablesRequest) -> ListTablesResponse;
+    "DescribeTable" describe_table on_describe_table(DescribeTableRequest) -> DescribeTableResponse;
     "ListAttention" list_attention on_list_attention(ListAttentionRequest) -> ListAttentionResponse;
     "ListClients" list_clients on_list_clients(ListClientsRequest) -> ListClientsResponse;
     "CloseClient" close_client on_close_client(CloseClientRequest) -> CloseClientResponse;

@@ -103,6 +103,10 @@ impl Store for Access {
         })
     }
 
+    fn size<'a>(&'a self, name: &'a str) -> StoreFuture<'a, u64> {
+        self.request(Operation::Get, move |objects| Some(objects.get(name)?.len() as u64))
+    }
+
     fn list<'a>(&'a self, folder: &'a str) -> StoreFuture<'a, Vec<Listed>> {
         self.request(Operation::List, move |objects| {
             let listed = |(name, content): (&String, &Bytes)| {

@@ -79,6 +79,10 @@ impl Store for Bucket {
         })
     }
 
+    fn size<'a>(&'a self, name: &'a str) -> StoreFuture<'a, u64> {
+        self.request(Operation::Get, move |objects| Some(objects.get(name)?.len() as u64))
+    }
+
     fn list<'a>(&'a self, folder: &'a str) -> StoreFuture<'a, Vec<Listed>> {
         let listed = move |(name, content): (&String, &Bytes)| {
             let name = name.strip_prefix(folder)?.strip_prefix('/')?.to_owned();

@@ -127,6 +127,7 @@ fn storage_troubles(troubles: StorageTroubles) -> v1::StorageTroubles {
             .chain(troubles.queue_trouble)
             .chain(troubles.schema_trouble)
             .chain(troubles.link_trouble)
+            .chain(troubles.table_trouble)
             .chain(troubles.differences)
             .chain(troubles.config_troubles)
             .collect(),

@@ -1,0 +1,6 @@
+//! What a writer decides without I/O.
+
+pub(crate) mod joining;
+pub(crate) mod lagging;
+pub(crate) mod state;
+pub(crate) mod sweeping;

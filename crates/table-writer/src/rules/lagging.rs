@@ -1,0 +1,49 @@
+//! Tells a table that falls behind from one that is catching up with a long stream.
+
+use std::time::Duration;
+
+const ROUNDS_MAX: u32 = 10;
+
+/// Compares a table's lag with that of ten rounds before.
+#[derive(Debug, Default)]
+pub(crate) struct LagWatch {
+    /// `None` while each round takes all that it has found.
+    earlier: Option<Sample>,
+    is_falling_behind: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    at: Duration,
+    lag: u64,
+}
+
+impl LagWatch {
+    /// Notes the lag after a round that has left messages behind.
+    pub(crate) fn note(&mut self, now: Duration, lag: u64, every: Duration) {
+        let earlier = *self.earlier.get_or_insert(Sample { at: now, lag });
+        if now.saturating_sub(earlier.at) >= every * ROUNDS_MAX {
+            self.is_falling_behind = lag >= earlier.lag;
+            self.earlier = Some(Sample { at: now, lag });
+        }
+    }
+
+    pub(crate) fn is_falling_behind(&self) -> bool {
+        self.is_falling_behind
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lag_that_has_not_fallen_in_ten_rounds_counts() {
+        let mut watch = LagWatch::default();
+        let verdicts = [(0, 900), (9, 2000), (10, 800), (20, 800), (25, 10), (30, 700)].map(|(minute, lag)| {
+            watch.note(Duration::from_mins(minute), lag, Duration::from_mins(1));
+            watch.is_falling_behind()
+        });
+        assert_eq!(verdicts, [false, false, false, true, true, false]);
+    }
+}

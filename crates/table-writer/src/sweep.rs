@@ -1,0 +1,48 @@
+//! Deletes the objects of a table that no snapshot needs, and all objects of a deleted table.
+
+use std::sync::Arc;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use liftbridge_metadata_raft::{Table, TableObject, TableObjectKind};
+
+use crate::objects::{Objects, REQUESTS_AT_ONCE};
+use crate::rules::sweeping::{Missing, Unneeded};
+use crate::supervisor::Shared;
+use crate::trouble::Trouble;
+
+/// A table at a moment when its writer knew it, and was not changing it. What was unneeded then stays so. A sweep can
+/// therefore run beside later rounds, and even after another writer has taken over.
+#[derive(Clone, Debug)]
+pub(crate) struct Settled {
+    pub(crate) table: Arc<Table>,
+    pub(crate) next_object: TableObject,
+}
+
+/// One sweep. It deletes nothing unless it has read every list and every manifest.
+pub(crate) async fn sweep(shared: &Shared, settled: Settled, unneeded: &mut Unneeded) -> Result<(), Trouble> {
+    let Some(metadata) = settled.table.metadata() else { return Ok(()) };
+    let _turn = shared.sweep_turn(settled.table.creator.as_ref()).await;
+    let objects = Objects::of(&shared.broker, settled.table)?;
+    let needed = objects.needed_by(metadata).await?;
+    let due = unneeded.note(objects.folder.objects().await?, &needed, settled.next_object, shared.uptime());
+    let due = due.map_err(|Missing(object)| Trouble::of_loss(&objects.table.path_of(object), "missing"))?;
+    delete(&objects, due).await
+}
+
+/// Deletes all objects of a deleted table.
+pub(crate) async fn remove_all(shared: &Shared, table: Arc<Table>) -> Result<(), Trouble> {
+    let _turn = shared.sweep_turn(table.creator.as_ref()).await;
+    let objects = Objects::of(&shared.broker, table)?;
+    delete(&objects, objects.folder.objects().await?).await
+}
+
+async fn delete(objects: &Objects, due: Vec<TableObject>) -> Result<(), Trouble> {
+    // An engine without the catalog takes the newest `metadata.json`, which must not outlive its files.
+    let (first, later): (Vec<_>, Vec<_>) = due.into_iter().partition(|object| object.kind == TableObjectKind::Metadata);
+    for part in [first, later].into_iter().filter(|part| !part.is_empty()) {
+        objects.broker.tables().check_archive().await?;
+        let deletions = stream::iter(part).map(|object| objects.folder.delete(object));
+        deletions.buffered(REQUESTS_AT_ONCE).try_collect::<()>().await?;
+    }
+    Ok(())
+}

@@ -22,10 +22,10 @@ pub struct Attention {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AttentionItem {
-    /// `cluster`, `server`, `disk`, `link`, `queue`, `dead-letters`, `group`, `kafka-group` or `mqtt`. Later releases
-    /// may add more.
+    /// `cluster`, `server`, `disk`, `link`, `queue`, `dead-letters`, `group`, `kafka-group`, `mqtt` or `table`. Later
+    /// releases may add more.
     pub kind: String,
-    /// The server, link, queue or group. Empty for the kinds `cluster` and `mqtt`.
+    /// The server, link, queue, group or table. Empty for the kinds `cluster` and `mqtt`.
     pub name: String,
     /// What is wrong, as a whole sentence.
     pub text: String,

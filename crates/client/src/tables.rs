@@ -165,7 +165,8 @@ impl Client {
         self.call_upgraded(request, call).await.map(table)
     }
 
-    /// Lets a table skip the messages before a position, in one partition or in all. Returns the number of their offsets.
+    /// Lets a table skip the messages before a position, in one partition or in all. Returns the number of their
+    /// offsets.
     ///
     /// # Errors
     /// When there is no such table, it has passed the position, or no broker answers.

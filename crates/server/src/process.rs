@@ -187,10 +187,7 @@ async fn start_and_serve(prepared: Prepared, mut supervisor: Supervisor) -> Resu
     let mut live = Live::start(&config, arguments, process, broker.id().clone());
     tokio::spawn(broker.admin().keep_history());
     edges.guard.begin(&config).await?;
-    if let Some(url) = http_url(&config, &edges).filter(|_| config.http_api.is_some()) {
-        broker.tables().set_catalog(format!("{url}/iceberg"));
-    }
-    let _table_writers = TableWriters::start(broker.clone(), WriterConfig::default());
+    let _table_writers = start_tables(&broker, &config, &edges);
     // A server without the endpoint may lead a stream of this API, too.
     let jetstream = JetStream::start(broker.clone(), edges.nats.as_ref().map(|nats| nats.endpoint.subscribers()));
     if let Some(nats) = &mut edges.nats {
@@ -229,6 +226,13 @@ async fn start_and_serve(prepared: Prepared, mut supervisor: Supervisor) -> Resu
         None if stopped.is_complete => Ok(()),
         None => Err(StartError::StopIncomplete),
     }
+}
+
+fn start_tables(broker: &Broker, config: &Config, edges: &Edges) -> TableWriters {
+    if let Some(url) = http_url(config, edges).filter(|_| config.http_api.is_some()) {
+        broker.tables().set_catalog(format!("{url}/iceberg"));
+    }
+    TableWriters::start(broker.clone(), WriterConfig::default())
 }
 
 /// Starts the broker. Returns `None` if the process is asked to stop first. Opening many partitions takes a while.

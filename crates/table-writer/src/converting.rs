@@ -78,13 +78,13 @@ impl Conversion {
                 batch.done += 1;
                 continue;
             }
-            if *self.day.get_or_insert(day) != day {
-                return Pause::OtherDay(day);
-            }
             let decoded = match self.types.decode(&batch.decoding, record) {
                 Ok(decoded) => decoded,
                 Err(obstacle) => return Pause::Schema(obstacle),
             };
+            if *self.day.get_or_insert(day) != day {
+                return Pause::OtherDay(day);
+            }
             match self.converter.add(&self.types.row_of(batch.partition, record, &decoded)) {
                 Ok(Added::Yes) => {
                     self.undecoded_rows += u64::from(matches!(decoded.value, Some(Err(_))));

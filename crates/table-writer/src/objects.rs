@@ -97,19 +97,31 @@ impl Objects {
         self.read(self.named(&entry.path)?, check).await
     }
 
-    /// A `metadata.json` with all objects of its snapshots.
-    pub(crate) async fn needed_by(&self, metadata: TableObject) -> Result<BTreeSet<TableObject>, Trouble> {
+    /// All objects in the table's folder.
+    pub(crate) async fn all(&self) -> Result<BTreeSet<TableObject>, Trouble> {
+        Ok(BTreeSet::from_iter(self.folder.objects().await?))
+    }
+
+    /// A `metadata.json` with all objects of its snapshots. A list or a manifest that is not `stored` is among them,
+    /// but what it names is not.
+    pub(crate) async fn needed_by(
+        &self,
+        metadata: TableObject,
+        stored: &BTreeSet<TableObject>,
+    ) -> Result<BTreeSet<TableObject>, Trouble> {
         let lists = self.stored(metadata).await?.metadata;
-        let lists = lists.snapshots().iter().map(|it| self.named(&it.manifest_list)).collect::<Result<Vec<_>, _>>()?;
+        let lists =
+            lists.snapshots().iter().map(|it| self.named(&it.manifest_list)).collect::<Result<BTreeSet<_>, _>>()?;
         let mut manifests = BTreeSet::new();
-        let mut reads = stream::iter(lists.clone()).map(|list| self.list_at(list)).buffered(REQUESTS_AT_ONCE);
+        let mut reads = stream::iter(&lists & stored).map(|list| self.list_at(list)).buffered(REQUESTS_AT_ONCE);
         while let Some(listed) = reads.next().await {
             for manifest in listed? {
                 manifests.insert(self.named(&manifest.path)?);
             }
         }
         let mut needed = BTreeSet::from_iter(lists.into_iter().chain([metadata]).chain(manifests.iter().copied()));
-        let mut reads = stream::iter(manifests).map(|manifest| self.live_files_at(manifest)).buffered(REQUESTS_AT_ONCE);
+        let mut reads =
+            stream::iter(&manifests & stored).map(|manifest| self.live_files_at(manifest)).buffered(REQUESTS_AT_ONCE);
         while let Some(entries) = reads.next().await {
             for entry in entries? {
                 needed.insert(self.named(&entry.path)?);
@@ -124,7 +136,7 @@ impl Objects {
         let mut first_loss = None;
         for &candidate in stored.iter().rev().filter(|it| it.kind == TableObjectKind::Metadata).take(CANDIDATES_MAX) {
             // An unreadable list or manifest is a reason to wait, because the store may only be away.
-            match self.needed_by(candidate).await?.difference(stored).next() {
+            match self.needed_by(candidate, stored).await?.difference(stored).next() {
                 None => return Ok(Some(candidate)),
                 Some(missing) => first_loss.get_or_insert(*missing),
             };

@@ -25,6 +25,8 @@ const TIME_MAX: Duration = Duration::from_secs(10);
 const BYTES_MAX: u64 = 256 * 1024 * 1024;
 const FILES_MAX: usize = 64;
 const DAYS_MAX: usize = 4;
+/// So does a round that has waited so long for its owner's quota, because other tables wait behind it.
+const QUOTA_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Each round writes the newest manifest of its day again.
 const MANIFEST_FILES_MAX: usize = 1000;
 /// One message can need the earlier versions of its schema, too.
@@ -65,11 +67,12 @@ struct Round<'a> {
     draft: Draft,
     reader: SourceReader,
     deadline: Instant,
+    quota_wait: Duration,
     files: Vec<ManifestEntry>,
     outcome: Outcome,
 }
 
-/// The partitions in which a table is not where it should be. The longest backlogs come first, so none can starve.
+/// The partitions in which a table is not where it should be, with the longest backlog first.
 pub(crate) fn backlogs(table: &Table, source: &TableSource) -> Vec<Backlog> {
     let backlog_of = |(&partition, log): (&PartitionId, &Option<CommittedOffsets>)| {
         let log = log.as_ref()?;
@@ -83,7 +86,13 @@ pub(crate) fn backlogs(table: &Table, source: &TableSource) -> Vec<Backlog> {
 }
 
 /// Runs one round.
-pub(crate) async fn run(tenure: &mut Tenure, table: Arc<Table>, backlogs: Vec<Backlog>) -> Result<Outcome, Trouble> {
+pub(crate) async fn run(
+    tenure: &mut Tenure,
+    table: Arc<Table>,
+    mut backlogs: Vec<Backlog>,
+) -> Result<Outcome, Trouble> {
+    // A stuck partition can use up the time of a round, so those come last, and take turns.
+    backlogs.sort_by_cached_key(|backlog| tenure.stuck.iter().position(|stuck| *stuck == backlog.partition));
     let shared = Arc::clone(&tenure.shared);
     let reader = shared.broker.tables().reader_for(&table).await?;
     let draft = tenure.draft(Arc::clone(&table)).await?;
@@ -93,7 +102,15 @@ pub(crate) async fn run(tenure: &mut Tenure, table: Arc<Table>, backlogs: Vec<Ba
     let converter = Converter::new(draft.state.columns.clone(), &table.settings.columns, shared.config.file_bytes_max);
     let conversion = Conversion::new(converter, draft.first_kept_day());
     let deadline = Instant::now() + TIME_MAX;
-    let mut round = Round { tenure, draft, reader, deadline, files: Vec::new(), outcome: Outcome::default() };
+    let mut round = Round {
+        tenure,
+        draft,
+        reader,
+        deadline,
+        quota_wait: Duration::ZERO,
+        files: Vec::new(),
+        outcome: Outcome::default(),
+    };
     let conversion = round.convert_all(conversion, backlogs.into()).await?;
     drop(turn);
 
@@ -123,11 +140,15 @@ impl Round<'_> {
             {
                 let progress;
                 (conversion, progress) = self.advance(conversion, backlog).await?;
+                self.tenure.stuck.retain(|stuck| *stuck != backlog.partition);
                 match progress {
-                    Progress::More => queue.push_back(backlog),
+                    Progress::More => queue.push_front(backlog),
                     Progress::Done => {}
                     Progress::OtherDay(day) => other_days.entry(day).or_default().push_back(backlog),
-                    Progress::Stuck(reason) => drop(self.outcome.trouble.get_or_insert(Trouble(reason))),
+                    Progress::Stuck(reason) => {
+                        self.tenure.stuck.push(backlog.partition);
+                        self.outcome.trouble.get_or_insert(Trouble(reason));
+                    }
                 }
             }
             conversion = self.finish_file(conversion).await?;
@@ -138,12 +159,17 @@ impl Round<'_> {
             conversion.day = Some(day);
             queue = waiting;
         }
-        self.outcome.is_cut_short = true;
+        let mut left = queue.iter().chain(other_days.values().flatten());
+        self.outcome.is_cut_short = left.any(|backlog| !self.tenure.stuck.contains(&backlog.partition));
         Ok(conversion)
     }
 
     fn is_over(&self) -> bool {
-        Instant::now() + self.outcome.delay >= self.deadline
+        self.is_full() || self.quota_wait + self.outcome.delay >= QUOTA_WAIT_MAX
+    }
+
+    fn is_full(&self) -> bool {
+        Instant::now() >= self.deadline
             || self.files.len() >= FILES_MAX
             || self.files.iter().map(|file| file.summary.bytes).sum::<u64>() >= BYTES_MAX
     }
@@ -156,6 +182,7 @@ impl Round<'_> {
     ) -> Result<(Conversion, Progress), Trouble> {
         let Backlog { partition, end } = backlog;
         if !self.outcome.delay.is_zero() {
+            self.quota_wait += self.outcome.delay;
             sleep(std::mem::take(&mut self.outcome.delay)).await;
         }
         let fetched = match reading::next_messages(&self.reader, &mut self.draft, partition, end).await {
@@ -181,14 +208,15 @@ impl Round<'_> {
                 Pause::File(file) => self.upload(&conversion, file).await?,
                 Pause::OtherDay(day) => progress = Progress::OtherDay(day),
                 Pause::Schema(obstacle) => {
-                    if let Err(reason) = get_schema(&mut batch, obstacle, lookup_count).await {
+                    let table = &self.draft.objects.table.name;
+                    if let Err(reason) = get_schema(table, &mut batch, obstacle, lookup_count).await {
                         progress = Progress::Stuck(reason);
                     }
                 }
                 Pause::Failed(error) => return Err(error.into()),
             }
             // One batch can have many days, schemas and megabytes.
-            let is_cut = batch.done > 0 && batch.done < batch.records.len() && self.is_over();
+            let is_cut = batch.done > 0 && batch.done < batch.records.len() && self.is_full();
             if is_cut && matches!(progress, Progress::Done) {
                 progress = Progress::More;
             }
@@ -217,10 +245,16 @@ impl Round<'_> {
     }
 }
 
-async fn get_schema(batch: &mut Batch, obstacle: NotDecoded, lookup_count: usize) -> Result<(), String> {
+async fn get_schema(table: &str, batch: &mut Batch, obstacle: NotDecoded, lookup_count: usize) -> Result<(), String> {
     match obstacle {
         NotDecoded::Hidden(name) => {
-            Err(format!("its owner may not read {name}: add the right `Subscribe` for its subject"))
+            let partition = batch.partition;
+            let offset = batch.records[batch.done].offset;
+            Err(format!(
+                "its owner may not read {name}, which offset {offset} of partition {partition} needs. Add that right, or \
+                 skip the message with `tables seek {table} --partition {partition} --to {}`",
+                offset.next()
+            ))
         }
         NotDecoded::NeedsLookup(name) if lookup_count > LOOKUPS_MAX => {
             Err(format!("the registry keeps changing {name}"))

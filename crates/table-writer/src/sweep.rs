@@ -23,8 +23,9 @@ pub(crate) async fn sweep(shared: &Shared, settled: Settled, unneeded: &mut Unne
     let Some(metadata) = settled.table.metadata() else { return Ok(()) };
     let _turn = shared.sweep_turn(settled.table.creator.as_ref()).await;
     let objects = Objects::of(&shared.broker, settled.table)?;
-    let needed = objects.needed_by(metadata).await?;
-    let due = unneeded.note(objects.folder.objects().await?, &needed, settled.next_object, shared.uptime());
+    let stored = objects.all().await?;
+    let needed = objects.needed_by(metadata, &stored).await?;
+    let due = unneeded.note(&stored, &needed, settled.next_object, shared.uptime());
     let due = due.map_err(|Missing(object)| Trouble::of_loss(&objects.table.path_of(object), "missing"))?;
     delete(&objects, due).await
 }

@@ -1,14 +1,16 @@
 //! One writer's time with a table: its epoch, the names of its objects, and its commits.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use liftbridge_metadata_raft::{Table, TableContents, TableObject, TableObjectKind, WriteTable, WriterAction};
+use liftbridge_metadata_raft::{
+    Table, TableContents, TableLife, TableObject, TableObjectKind, WriteTable, WriterAction,
+};
 use liftbridge_tables::iceberg::{
     DataFile, Day, EntryStatus, ManifestEntry, ManifestFile, Operation, SnapshotId, TableMetadata, Totals,
     encode_manifest, encode_manifest_list,
 };
+use liftbridge_types::PartitionId;
 
 use crate::objects::{Objects, Stored};
 use crate::rules::state::TableState;
@@ -21,10 +23,19 @@ pub(crate) struct Tenure {
     pub(crate) shared: Arc<Shared>,
     /// The name of the next object, whatever its kind.
     next: TableObject,
-    /// For an adopted table: the `metadata.json` that the first commit continues.
-    inherited: Option<TableObject>,
+    inherited: Option<Inherited>,
     /// Whether a commit has failed. It may still take effect, so this writer no longer knows the table.
     is_in_doubt: bool,
+    /// The partitions that had to wait when they were last tried, in that order.
+    pub(crate) stuck: Vec<PartitionId>,
+}
+
+/// The first commit continues a `metadata.json` that this cluster does not know.
+#[derive(Clone, Copy, Debug)]
+struct Inherited {
+    metadata: TableObject,
+    /// The one that the cluster knows. `None` for an adopted table.
+    in_place_of: Option<TableObject>,
 }
 
 /// The next `metadata.json`, while it is being made.
@@ -47,16 +58,25 @@ impl Tenure {
     pub(crate) async fn claim(shared: &Arc<Shared>, table: Arc<Table>) -> Result<Self, Trouble> {
         let mut last_epoch = table.progress.epoch;
         let mut inherited = None;
-        if !table.restored_ends.is_empty() && table.life == liftbridge_metadata_raft::TableLife::Alive {
+        if table.life == TableLife::Alive {
             let objects = Objects::of(&shared.broker, Arc::clone(&table))?;
-            let stored = BTreeSet::from_iter(objects.folder.objects().await?);
-            last_epoch = last_epoch.max(stored.last().map_or(0, |newest| newest.epoch));
-            inherited = objects.newest_complete(&stored).await?;
+            let in_place_of = table.metadata();
+            // A cluster that was set back to a copy of its disks knows a `metadata.json` that is long swept.
+            let must_look = match in_place_of {
+                Some(known) => objects.folder.size(known).await?.is_none(),
+                None => !table.restored_ends.is_empty(),
+            };
+            if must_look {
+                let stored = objects.all().await?;
+                last_epoch = last_epoch.max(stored.last().map_or(0, |newest| newest.epoch));
+                let later = objects.newest_complete(&stored).await?.filter(|found| Some(*found) > in_place_of);
+                inherited = later.map(|metadata| Inherited { metadata, in_place_of });
+            }
         }
         let epoch = last_epoch.saturating_add(1);
         shared.broker.tables().write(WriteTable { id: table.id, epoch, action: WriterAction::Claim }).await?;
         let next = TableObject { epoch, number: 0, salt: rand::random(), kind: TableObjectKind::Metadata };
-        Ok(Self { shared: Arc::clone(shared), next, inherited, is_in_doubt: false })
+        Ok(Self { shared: Arc::clone(shared), next, inherited, is_in_doubt: false, stuck: Vec::new() })
     }
 
     pub(crate) fn epoch(&self) -> u64 {
@@ -73,12 +93,18 @@ impl Tenure {
         self.next
     }
 
+    /// The `metadata.json` that the next commit continues, if that is not the one that the cluster knows.
+    pub(crate) fn inherited(&self, table: &Table) -> Option<TableObject> {
+        self.inherited.filter(|it| it.in_place_of == table.metadata()).map(|it| it.metadata)
+    }
+
     /// Begins a change with the committed table, and with the moves that the commit will confirm.
     pub(crate) async fn draft(&self, table: Arc<Table>) -> Result<Draft, Trouble> {
         let tables = self.shared.broker.tables();
         tables.check_archive().await?;
         let objects = Objects::of(&self.shared.broker, Arc::clone(&table))?;
-        let Stored { mut metadata, mut state } = match table.metadata().or(self.inherited) {
+        let inherited = self.inherited(&table);
+        let Stored { mut metadata, mut state } = match inherited.or(table.metadata()) {
             Some(object) => objects.stored(object).await?,
             None => {
                 let mut state = TableState::new(&table.skips);
@@ -90,6 +116,10 @@ impl Tenure {
         };
         if !table.restored_ends.is_empty() {
             state.follow_restore(&table.restored_ends);
+        } else if inherited.is_some() {
+            // From the offsets that the cluster knows on, its logs may have other messages than the table has read.
+            let partitions = (0..).map_while(PartitionId::from_wire).take(state.positions.len());
+            state.follow_restore(&partitions.map(|partition| (partition, table.next_offset(partition))).collect());
         }
         for (&partition, &to) in &table.skips {
             state.skip(partition, to, |skipped| tables.count_of(&table, partition, skipped));
@@ -132,7 +162,7 @@ impl Tenure {
         kept: Vec<ManifestFile>,
         new: Vec<NewManifest>,
     ) -> Result<(), Trouble> {
-        draft.metadata.touch(self.shared.broker.tables().now());
+        draft.touch();
         draft.metadata.set_columns(&mut draft.state.columns);
         let list = self.name(TableObjectKind::ManifestList);
         // Iceberg's ids are positive, and a browser would round a larger one.
@@ -167,7 +197,7 @@ impl Tenure {
     /// Uploads the `metadata.json`, and makes it the table.
     pub(crate) async fn commit(&mut self, mut draft: Draft) -> Result<(), Trouble> {
         let updated_at = self.shared.broker.tables().now();
-        draft.metadata.touch(updated_at);
+        draft.touch();
         draft.state.store_in(&mut draft.metadata);
         draft.expire_snapshots();
         let object = self.name(TableObjectKind::Metadata);
@@ -200,6 +230,15 @@ impl Tenure {
 }
 
 impl Draft {
+    /// The times of a table never go back, so one from a wrong clock would spoil all later snapshots.
+    fn touch(&mut self) {
+        let Objects { broker, table, .. } = &self.objects;
+        if let Some(now) = broker.confirmed_time().or_else(|| table.metadata().is_none().then(|| broker.tables().now()))
+        {
+            self.metadata.touch(now);
+        }
+    }
+
     /// The manifests of the current snapshot that have a live file, the newest first.
     pub(crate) async fn manifests(&self) -> Result<Vec<ManifestFile>, Trouble> {
         let Some(snapshot) = self.metadata.snapshots().last() else { return Ok(Vec::new()) };

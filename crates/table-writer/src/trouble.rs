@@ -11,8 +11,8 @@ impl Trouble {
     /// An object is missing or damaged, so that waiting does not help.
     pub(crate) fn of_loss(path: &str, how: &str) -> Self {
         Self(format!(
-            "the object {path} is {how}. Bring it back, or delete the table and create it again. No lifecycle rule and \
-             no other engine may change a table's folder"
+            "the object {path} is {how}. Bring it back, or delete the table with `--keep-files` and create it again. \
+             No lifecycle rule and no other engine may change a table's folder"
         ))
     }
 }

@@ -11,6 +11,9 @@ use crate::trouble::Trouble;
 
 /// The most manifests that one snapshot drops. Their entries are all in memory.
 const DROPPED_MAX: usize = 4;
+/// A file counts as if it had at least one byte for so many cells. A wide file of nulls is small in the store, but the
+/// descriptions of its row groups would fill the memory.
+const CELLS_PER_BYTE: u64 = 8;
 
 /// Whether a step has found something to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +61,8 @@ async fn drop_old_days(tenure: &mut Tenure, draft: &mut Draft, manifests: &[Mani
 /// Returns whether it has added a snapshot. It closes the days that are over and have nothing left to join.
 async fn join_small_files(tenure: &mut Tenure, draft: &mut Draft, manifests: &[ManifestFile]) -> Result<bool, Trouble> {
     let today = Day::of(tenure.shared.broker.tables().now());
-    for day in draft.state.open_days.clone() {
+    // The newest come first, so that a damaged file holds up no later day.
+    for day in draft.state.open_days.clone().into_iter().rev() {
         let day_state = if day < today { DayState::Over } else { DayState::Running };
         for manifest in manifests.iter().filter(|manifest| manifest.day == day && manifest.live_files() > 1) {
             let mut entries = draft.objects.live_files(manifest).await?;
@@ -86,7 +90,8 @@ pub(crate) fn files_to_join(draft: &Draft, entries: &[ManifestEntry], day: DaySt
     let candidate = |(position, entry): (usize, &ManifestEntry)| match draft.objects.table.object_at(&entry.path)?.kind
     {
         TableObjectKind::Data { columns_version } => {
-            Some(Candidate { position, bytes: entry.summary.bytes, columns_version })
+            let cells = entry.summary.rows.saturating_mul(draft.state.columns.field_count());
+            Some(Candidate { position, bytes: entry.summary.bytes.max(cells / CELLS_PER_BYTE), columns_version })
         }
         _ => None,
     };

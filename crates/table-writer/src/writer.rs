@@ -1,8 +1,10 @@
 //! The writer of one table: when it works, and what it tells operators.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use liftbridge_broker::TableLag;
 use liftbridge_metadata_raft::{Table, TableId, TableLife, WriteTable, WriterAction};
 use liftbridge_tables::iceberg::Converter;
@@ -48,8 +50,8 @@ struct Writer<'a> {
     id: TableId,
     exchange: &'a Mutex<Exchange>,
     tenure: Option<Tenure>,
-    /// The version of the table's definition that the schedules go by.
-    version: Option<u64>,
+    /// The definition that the schedules go by.
+    planned_for: Option<Arc<Table>>,
     rounds: Schedule,
     upkeep: Schedule,
     lag: TableLag,
@@ -67,7 +69,7 @@ pub(crate) async fn write(shared: Arc<Shared>, id: TableId, changed: Arc<Notify>
         id,
         exchange: &exchange,
         tenure: None,
-        version: None,
+        planned_for: None,
         rounds: Schedule::at(now),
         upkeep: Schedule::at(now + shared.config.sweep_interval / FIRST_SWEEP_DIVISOR),
         lag: TableLag { messages: None, complete_until: None },
@@ -125,9 +127,7 @@ impl Writer<'_> {
             return sleep(RETRY_PAUSE).await;
         };
         let began = Instant::now();
-        if let Some(former) = self.version.replace(table.version)
-            && former != table.version
-        {
+        if self.planned_for.replace(Arc::clone(&table)).is_some_and(|former| is_changed_by_operator(&former, &table)) {
             self.rounds.due = began;
             self.upkeep.due = began;
         }
@@ -140,12 +140,13 @@ impl Writer<'_> {
         }
 
         if began >= self.rounds.due {
-            let outcome =
-                self.round().await.unwrap_or_else(|trouble| Outcome { trouble: Some(trouble), ..Outcome::default() });
+            let outcome = without_panic(self.round())
+                .await
+                .unwrap_or_else(|trouble| Outcome { trouble: Some(trouble), ..Outcome::default() });
             self.plan_next_round(outcome, began, table.settings.every);
         }
         if Instant::now() >= self.upkeep.due {
-            let step = self.keep_up().await;
+            let step = without_panic(self.keep_up()).await;
             let pause = if step == Ok(Step::Busy) { Duration::ZERO } else { sweep_interval };
             self.upkeep.note(step.err(), pause, sweep_interval);
         }
@@ -196,7 +197,7 @@ impl Writer<'_> {
     async fn carry_out_moves(&mut self) -> Result<(), Trouble> {
         let shared = self.shared;
         let (tenure, table) = self.begin().await?;
-        if table.metadata().is_some() && table.skips.is_empty() {
+        if table.metadata().is_some() && table.skips.is_empty() && tenure.inherited(&table).is_none() {
             return Ok(());
         }
         let _turn = shared.commit_turn(table.creator.as_ref()).await;
@@ -269,6 +270,18 @@ impl Writer<'_> {
             tracing::debug!(table = table.name, reason, "the trouble of a table was not reported");
         }
     }
+}
+
+/// The writer's own commit of a skip makes a new version, too.
+fn is_changed_by_operator(former: &Table, present: &Table) -> bool {
+    let has_new_skips = former.version != present.version && !present.skips.is_empty();
+    has_new_skips || former.settings != present.settings || former.owner != present.owner
+}
+
+/// A bug must show in the cluster's health, and must not be met again every second.
+async fn without_panic<T>(work: impl Future<Output = Result<T, Trouble>>) -> Result<T, Trouble> {
+    let outcome = AssertUnwindSafe(work).catch_unwind().await;
+    outcome.unwrap_or_else(|_| Err(Trouble("its writer has met a bug: please report the server's log".to_owned())))
 }
 
 impl Drop for Writer<'_> {

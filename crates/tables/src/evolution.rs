@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use liftbridge_schemas::{Branch, DataField, DataType};
 
+use crate::names::{NAME_BYTES_MAX, Target};
 use crate::options::TimesOfDay;
 use crate::renames::{Renames, has_name, identity_with, key_of, known_key};
 use crate::routes::{Route, Routes, Step};
@@ -24,9 +25,15 @@ const ALTERNATIVES_MAX: usize = 64;
 pub(crate) struct Rules {
     pub(crate) times_of_day: TimesOfDay,
     pub(crate) renames: Renames,
-    pub(crate) promotions: Promotions,
+    pub(crate) target: Target,
     /// Then longs and doubles do not share a column, because readers would round the longs.
     pub(crate) has_large_integers: bool,
+}
+
+impl Rules {
+    fn promotions(self) -> Promotions {
+        if self.target == Target::Iceberg { Promotions::Iceberg } else { Promotions::Any }
+    }
 }
 
 /// The columns of a table or of a record, while they are fitted to a schema.
@@ -114,7 +121,7 @@ impl<'a> Evolution<'a> {
         }
         let mut free = self.by_field.get(field).cloned().unwrap_or_default();
         if free.is_empty() && alternatives.len() > 1 {
-            free.extend(self.add(field, "json", with_unions_as_json(data_type)));
+            free.extend(self.add(field, "json", with_unions_as_json(data_type), rules.target));
         }
         let mut routes = Vec::new();
         // Queries on a column of JSON or text go on finding all values there.
@@ -134,8 +141,10 @@ impl<'a> Evolution<'a> {
             return routes;
         }
         for (index, alternative) in alternatives.into_iter().enumerate() {
-            let position =
-                known.get(&index).copied().or_else(|| self.add(field, alternative.suffix(), alternative.new_type()));
+            let position = known
+                .get(&index)
+                .copied()
+                .or_else(|| self.add(field, alternative.suffix(), alternative.new_type(), rules.target));
             routes.extend(position.map(|position| {
                 let column = &mut self.columns[position];
                 if let DataType::Record(_) = alternative.end {
@@ -168,11 +177,14 @@ impl<'a> Evolution<'a> {
         assigned
     }
 
-    fn add(&mut self, field: &str, suffix: &str, data_type: DataType) -> Option<usize> {
+    fn add(&mut self, field: &str, suffix: &str, data_type: DataType, target: Target) -> Option<usize> {
         let position = Some(self.columns.len()).filter(|count| *count < self.columns_max)?;
         let numbered = (2..).map(|number| format!("{field}__{suffix}_{number}"));
-        let mut names = [field.to_owned(), format!("{field}__{suffix}")].into_iter().chain(numbered);
-        let name = names.find(|name| self.taken_names.insert(name.to_lowercase()))?;
+        let names = [field.to_owned(), format!("{field}__{suffix}")].into_iter().chain(numbered);
+        let name = names
+            .map(|name| target.column_name(&name).into_owned())
+            .take_while(|name| target == Target::Export || name.len() <= NAME_BYTES_MAX)
+            .find(|name| self.taken_names.insert(name.to_lowercase()))?;
         self.columns
             .push(DataField { source: (name != field).then(|| field.to_owned()), ..DataField::new(name, data_type) });
         self.by_field.entry(field.to_owned()).or_default().push(position);
@@ -230,7 +242,7 @@ impl<'a> Alternative<'a> {
                 Some(by_name + 2 * shared + usize::from(shared == new.len()))
             }
             (old, new) if old == new => Some(2),
-            (old, new) => match rules.promotions.wider_number(old, new)? {
+            (old, new) => match rules.promotions().wider_number(old, new)? {
                 DataType::Double if rules.has_large_integers && [old, new].contains(&&DataType::Long) => None,
                 DataType::Double => Some(0),
                 _ => Some(1),
@@ -271,7 +283,7 @@ fn widen(column: &mut DataType, end: &DataType, rules: Rules) -> Option<Routes> 
             (!is_plain).then_some(routes)
         }
         (column, _) => {
-            if let Some(wider) = rules.promotions.wider_number(column, end) {
+            if let Some(wider) = rules.promotions().wider_number(column, end) {
                 *column = wider;
             }
             None

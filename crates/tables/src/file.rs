@@ -72,7 +72,8 @@ impl ParquetFile<Vec<u8>> {
     pub(crate) fn in_memory(all: &[DataField], ids: &mut FieldIds, bytes_max: usize) -> Result<Self, ParquetError> {
         let (columns, schema) = Columns::new(all, Some(ids))?;
         let groups_max = (COLUMN_CHUNKS_MAX / columns.leaf_count()).clamp(1, GROUPS_MAX);
-        let writer = SerializedFileWriter::new(Vec::new(), schema, table_properties())?;
+        // A buffer that grows would be there twice while it is copied. Unused pages take no memory.
+        let writer = SerializedFileWriter::new(Vec::with_capacity(bytes_max), schema, table_properties())?;
         let file = Self::new(writer, columns, all.len() - HEAD.len() - TAIL.len(), bytes_max);
         Ok(Self { groups_max, row_bytes_max: Some(ROW_BYTES_MAX), ..file })
     }

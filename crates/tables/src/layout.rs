@@ -12,6 +12,7 @@ use liftbridge_schemas::{DataField, DataType, Decoded, RecordType};
 use crate::cell::{DECIMAL_DIGITS_MAX, has_large_integer, is_large_integer};
 use crate::description::Description;
 use crate::evolution::{Evolution, Rules};
+use crate::names::{NAME_BYTES_MAX, Target};
 use crate::options::TimesOfDay;
 use crate::renames::Renames;
 use crate::routes::{Routes, choose};
@@ -20,10 +21,11 @@ use crate::widening::{Promotions, fits_text, holds_as_text};
 
 /// Further fields get no column. Some messages have ids as names.
 const COLUMNS_MAX: usize = 1000;
-const NAME_BYTES_MAX: usize = 255;
 /// The same for an Iceberg table, with all nested fields. The fields of a schema that would exceed it are taken as
 /// plain JSON.
 const NESTED_FIELDS_MAX: usize = 1000;
+/// And the same for their stored form, with all former names. Each round of a table reads and writes that.
+const STORED_BYTES_MAX: usize = 1024 * 1024;
 /// When the schemas that it has seen have so many fields together, the layout forgets them.
 const SCHEMA_FIELDS_MAX: usize = 65_536;
 /// Texts that stand for "no value" among numbers. They do not make a column of numbers one of texts.
@@ -55,14 +57,6 @@ pub(crate) struct Layout {
     large_integers: BTreeSet<String>,
     /// Whether it has changed since [`Self::fix`].
     has_grown: bool,
-}
-
-/// What the files are for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Target {
-    Export,
-    /// A `long` cannot become a `double` there. So numbers without a schema are doubles from the start.
-    Iceberg,
 }
 
 /// The schema that some members of a row come from.
@@ -289,16 +283,15 @@ impl Layout {
             }
         }
         let before = self.columns.clone();
-        let promotions = if self.target == Target::Iceberg { Promotions::Iceberg } else { Promotions::Any };
-        let rules =
-            Rules { times_of_day: self.times_of_day, renames: self.renames, promotions, has_large_integers: false };
+        let Self { times_of_day, renames, target, .. } = *self;
+        let rules = Rules { times_of_day, renames, target, has_large_integers: false };
         let mut evolution = Evolution::new(&mut self.columns, COLUMNS_MAX, self.taken_names.clone());
-        let is_routed =
-            |field: &&DataField| (1..=NAME_BYTES_MAX).contains(&field.name.len()) && !self.chosen.contains(&field.name);
+        let is_routed = |field: &&DataField| {
+            (1..=NAME_BYTES_MAX).contains(&field.name.len()) && !self.chosen.contains(&*target.column_name(&field.name))
+        };
         let fields = Vec::from_iter(fields.iter().filter(is_routed));
         let routes = evolution.fit(&fields, rules, |name| self.large_integers.contains(name));
-        let count = nested_count(&self.columns);
-        if self.target == Target::Iceberg && count > NESTED_FIELDS_MAX.max(nested_count(&before)) {
+        if target == Target::Iceberg && self.columns != before && has_outgrown_a_table(&self.columns, &before) {
             self.columns = before;
             return Routes::new();
         }
@@ -309,7 +302,8 @@ impl Layout {
 
     /// Without a schema, objects and arrays stay JSON, and so does a text that looks like a time.
     fn place_by_value<'a>(&mut self, member: JsonMember<'a>) -> Placed<'a> {
-        let (name, json) = (&*member.name, member.json);
+        let name = &*self.target.column_name(&member.name);
+        let json = member.json;
         if self.chosen.contains(name) {
             let cells = vec![PlacedCell { column: self.positions[name], json: json.into() }];
             return Placed { member, cells, has_rest: false };
@@ -401,6 +395,12 @@ fn kept_or_promoted(old: &DataType, new: &DataType) -> Option<DataType> {
 fn tags_and_fields(member: JsonMember<'_>) -> Vec<JsonMember<'_>> {
     let inner = matches!(&*member.name, "tags" | "fields").then(|| json_members(member.json));
     inner.flatten().unwrap_or_else(|| vec![member])
+}
+
+fn has_outgrown_a_table(columns: &[DataField], before: &[DataField]) -> bool {
+    let stored_bytes = |columns: &[DataField]| serde_json::to_vec(columns).map_or(usize::MAX, |stored| stored.len());
+    nested_count(columns) > NESTED_FIELDS_MAX.max(nested_count(before))
+        || stored_bytes(columns) > STORED_BYTES_MAX.max(stored_bytes(before))
 }
 
 /// The number of these fields, with those of their records.

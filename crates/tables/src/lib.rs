@@ -1,5 +1,5 @@
-//! Writes the messages of a stream as Parquet files, into the folder of an export or for an [Iceberg](iceberg) table. It
-//! knows no client and no server.
+//! Writes the messages of a stream as Parquet files, into the folder of an export or for an [Iceberg](iceberg) table.
+//! It knows no client and no server.
 //!
 //! | part | job |
 //! |---|---|
@@ -22,6 +22,7 @@ mod file;
 mod folder;
 pub mod iceberg;
 mod layout;
+mod names;
 mod options;
 mod renames;
 mod routes;

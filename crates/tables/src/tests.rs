@@ -16,15 +16,15 @@ fn open(folder: &Path) -> Table {
     Table::open(folder, &ORDERS, &TableOptions::default(), 1 << 20).unwrap()
 }
 
-fn plain(json: &str) -> Content<'_> {
+pub(crate) fn plain(json: &str) -> Content<'_> {
     Content::Plain(json.as_bytes())
 }
 
-fn decoded_by(schema_id: i32, json: &str) -> Decoded {
+pub(crate) fn decoded_by(schema_id: i32, json: &str) -> Decoded {
     Decoded { schema_id, record: RecordType::default(), message_type: None, json: json.to_owned() }
 }
 
-fn row(offset: u64, content: Content<'_>) -> Row<'_> {
+pub(crate) fn row(offset: u64, content: Content<'_>) -> Row<'_> {
     Row {
         partition: 0,
         offset: Offset::new(offset),
@@ -183,7 +183,7 @@ fn a_folder_of_format_1_goes_on() {
     let path = folder.path().join("_export.json");
     let refusal = || Table::open(folder.path(), &ORDERS, &TableOptions::default(), 1).unwrap_err();
     let old_file = File::create(folder.path().join(format!("00000-{0:020}-{0:020}.parquet", 0))).unwrap();
-    let (_, schema) = crate::columns::Columns::new([("n", &DataType::Long)].into_iter()).unwrap();
+    let (_, schema) = crate::columns::Columns::new(&[DataField::new("n", DataType::Long)], None).unwrap();
     parquet::file::writer::SerializedFileWriter::new(old_file, schema, Default::default()).unwrap().close().unwrap();
     assert!(matches!(refusal(), TableError::OtherExport { .. }));
     let text =

@@ -7217,10 +7217,10 @@ pub struct ListAttentionResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttentionItem {
-    /// `cluster`, `server`, `disk`, `link`, `queue`, `dead-letters`, `group`, `kafka-group` or `mqtt`.
+    /// `cluster`, `server`, `disk`, `link`, `queue`, `dead-letters`, `group`, `kafka-group`, `mqtt` or `table`.
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
-    /// The server, link, queue or group. Empty for the kinds `cluster` and `mqtt`.
+    /// The server, link, queue, group or table. Empty for the kinds `cluster` and `mqtt`.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
     /// A whole sentence.

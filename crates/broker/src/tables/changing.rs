@@ -225,13 +225,16 @@ impl TableCalls<'_> {
         .await
     }
 
-    /// Like [`Self::find`], but else a deleted table whose files are not removed yet. An operator can give those up.
+    /// Like [`Self::find`], but `name` may be an id. So an operator can give up the files of a deleted table, whose
+    /// name another table may have by now.
     ///
     /// # Errors
-    /// When there is neither.
+    /// When there is no such table.
     pub async fn find_to_delete(self, name: &str) -> Result<Arc<Table>, TableError> {
-        let deleted = || self.node.member.metadata.state().tables().iter().find(|table| table.name == name).cloned();
-        self.find(name).await.or_else(|error| deleted().filter(|table| table.progress.trouble.is_some()).ok_or(error))
+        match TableId::parse(name).and_then(|id| self.with_id(id)) {
+            Some(table) => Ok(table),
+            None => self.find(name).await,
+        }
     }
 
     async fn change(

@@ -23,7 +23,8 @@ impl TableCalls<'_> {
     /// The name of a table's newest `metadata.json`.
     ///
     /// # Errors
-    /// When it has none yet. Also when this server has lost its cluster, because the reader would silently get old rows.
+    /// When it has none yet. Also when this server has lost its cluster, because the reader would silently get old
+    /// rows.
     #[boxed]
     pub async fn newest_metadata(self, request: &Authorized<ReadTable>) -> Result<TableObject, TableError> {
         self.node.member.check_contact().map_err(TableError::Unavailable)?;

@@ -93,6 +93,10 @@ fn checked_type(column: &str, type_name: &str) -> Result<String, TableError> {
             format!("the name of a column has 1 to {NAME_BYTES_MAX} bytes, and only the table's own begin with `_`");
         return Err(TableError::Invalid(rule));
     }
+    if column.contains(|letter: char| letter == '.' || letter.is_ascii_control()) {
+        let column = column.escape_debug();
+        return Err(TableError::Invalid(format!("the column of the field `{column}` has `_` in place of each dot")));
+    }
     match DataType::of_iceberg_name(type_name) {
         Some(DataType::Decimal { precision, scale }) => Ok(format!("decimal({precision}, {scale})")),
         Some(_) => Ok(type_name.to_owned()),
@@ -108,7 +112,8 @@ fn is_legal(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || letter == '_'
 }
 
-/// `mqtt.sensors` becomes `mqtt_sensors`. PyIceberg splits a name at its dots, and SQL needs quotes for most other signs.
+/// `mqtt.sensors` becomes `mqtt_sensors`. PyIceberg splits a name at its dots, and SQL needs quotes for most other
+/// signs.
 pub(crate) fn default_name(stream: &str) -> String {
     stream.replace(|letter| !is_legal(letter), "_")
 }
@@ -147,6 +152,7 @@ mod tests {
             with_column("id", "string"),
             with_column("ID", "long"),
             with_column("_time", "long"),
+            with_column("http.status", "long"),
             with_column("at", "time"),
             with_column("price", "decimal(39,2)"),
         ];

@@ -101,13 +101,17 @@ impl SourceReader {
         self.user.as_ref().map(|user| user.owner())
     }
 
-    /// Reads committed messages once. Only a read that waits leaves a paused partition as it is.
+    /// Reads committed messages once. That resumes a partition that has paused itself.
     ///
     /// # Errors
     /// Says why the partition has to wait.
     #[boxed]
     pub async fn fetch(&self, partition: PartitionId, start: Offset, goal: FetchGoal) -> Result<Fetched, String> {
         self.check()?;
+        let is_deleted = self.broker.tables().stream_of(&self.table).is_none();
+        if !is_deleted && !self.broker.node.replicas.has_paused_itself(self.table.stream.as_str(), partition) {
+            return Err(format!("an operator has paused partition {partition}"));
+        }
         let fetch = Fetch {
             stream: self.table.stream.clone(),
             stream_id: self.table.stream_id,

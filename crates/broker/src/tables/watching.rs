@@ -29,7 +29,8 @@ pub(super) fn trouble_of(table: &Table, writer: Option<&BrokerId>) -> Option<Str
     match (&table.progress.trouble, table.life) {
         _ if writer.is_none() => Some("no running server has `storage.tiered.remote`".to_owned()),
         (Some(trouble), TableLife::Deleting) => Some(format!(
-            "it is deleted, but its files cannot be removed: {trouble}. `tables delete --keep-files` gives them up"
+            "it is deleted, but its files cannot be removed: {trouble}. `tables delete {} --keep-files` gives them up",
+            table.id
         )),
         (trouble, _) => trouble.clone(),
     }

@@ -13,7 +13,8 @@ use crate::node::Node;
 use crate::table_state::TableLag;
 
 /// The leader of one of the stream's partitions, so that writers are spread as leaders are, and leave a server before
-/// its maintenance. Else any running server with a store. Two servers may disagree for a moment: the epoch decides then.
+/// its maintenance. Else any running server with a store. Two servers may disagree for a moment: the epoch decides
+/// then.
 pub(super) fn writer_of(state: &ClusterState, table: &Table) -> Option<BrokerId> {
     let choose = |count: usize| usize::try_from(table.id.0.checked_rem(count as u128)?).ok();
     let can_write = |id: &&BrokerId| {

@@ -6,8 +6,8 @@ use axum::http::uri::Authority;
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use liftbridge_auth::{Action, Limit};
-use liftbridge_broker::TableError;
-use liftbridge_gate::{Need, TableRefusal};
+use liftbridge_broker::{Table, TableError};
+use liftbridge_gate::{Need, TableRefusal, Token};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
@@ -18,13 +18,14 @@ use crate::publish::RequestBody;
 use crate::refusal::{Code, Refusal, json_line, quoted};
 
 const NAMESPACE: &str = "streams";
-const ENDPOINTS: [&str; 6] = [
+const ENDPOINTS: [&str; 7] = [
     "GET /v1/{prefix}/namespaces",
     "GET /v1/{prefix}/namespaces/{namespace}",
     "HEAD /v1/{prefix}/namespaces/{namespace}",
     "GET /v1/{prefix}/namespaces/{namespace}/tables",
     "GET /v1/{prefix}/namespaces/{namespace}/tables/{table}",
     "HEAD /v1/{prefix}/namespaces/{namespace}/tables/{table}",
+    "GET /v1/{prefix}/namespaces/{namespace}/tables/{table}/credentials",
 ];
 /// S3's clients need a region and keys to sign with. The route of the files ignores the signature.
 const REGION: &str = "us-east-1";
@@ -92,6 +93,12 @@ pub(super) async fn answer(api: &Api, head: &Parts, path: &str, body: Body) -> R
             caller.gate.read_table(&caller.broker, name).await.map(|_| Value::Null)?
         }
         ["v1", "namespaces", _, "tables", name] => return load_table(api, &caller, &requester, head, name).await,
+        ["v1", "namespaces", _, "tables", name, "credentials"] => {
+            let admitted = caller.gate.read_table(&caller.broker, name).await?;
+            let table = &admitted.request().0;
+            let config = file_config(&caller, &requester, head, table).await?;
+            json!({ "storage-credentials": [{ "prefix": table.location, "config": config }] })
+        }
         _ => {
             let refusal = Refusal::new(Code::NotFound, "the catalog has no such call: `v1/config` lists its calls");
             return Err(Failure { kind: "NotFoundException", refusal });
@@ -100,7 +107,7 @@ pub(super) async fn answer(api: &Api, head: &Parts, path: &str, body: Body) -> R
     Ok(if head.method == Method::HEAD {
         StatusCode::NO_CONTENT.into_response()
     } else {
-        json_line(StatusCode::OK, &answer)
+        ([(header::CACHE_CONTROL, "no-store")], json_line(StatusCode::OK, &answer)).into_response()
     })
 }
 
@@ -130,17 +137,7 @@ async fn load_table(
     let table = &admitted.request().0;
     caller.wait_for_turn(Limit::Fetch).await?;
     let object = broker.tables().newest_metadata(&admitted).await.map_err(TableRefusal::from)?;
-    let gate_session = requester.gate_session()?;
-    let token = gate_session.table_token(gate, table.id).await?;
-    let config = json!({
-        "s3.endpoint": format!("{}/iceberg/files", origin_of(head, gate_session.is_encrypted())?),
-        "s3.path-style-access": "true",
-        "s3.region": REGION,
-        "client.region": REGION,
-        "s3.access-key-id": UNUSED_KEY,
-        "s3.secret-access-key": UNUSED_KEY,
-        "s3.session-token": token.as_ref().map_or(NO_TOKEN, |token| &token.text),
-    });
+    let config = file_config(caller, requester, head, table).await?;
 
     // The metadata goes out as it is stored, so a large one is not parsed for each reader.
     let path = table.path_of(object);
@@ -149,6 +146,28 @@ async fn load_table(
     let front = format!(r#"{{"metadata-location":{},"config":{config},"metadata":"#, json!(path));
     let body = opened.body_between(front.into(), "}\n".into()).await?.ok_or_else(lost)?;
     Ok(([(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-store")], body).into_response())
+}
+
+/// Leads a reader's client for S3 to this server, with a token for the files of this table.
+async fn file_config(caller: &Caller, requester: &Requester, head: &Parts, table: &Table) -> Result<Value, Failure> {
+    let gate_session = requester.gate_session()?;
+    let mut config = json!({
+        "s3.endpoint": format!("{}/iceberg/files", origin_of(head, gate_session.is_encrypted())?),
+        "s3.path-style-access": "true",
+        "s3.region": REGION,
+        "client.region": REGION,
+        "s3.access-key-id": UNUSED_KEY,
+        "s3.secret-access-key": UNUSED_KEY,
+        "s3.session-token": NO_TOKEN,
+    });
+    if let Some(Token { text, expires_at }) = gate_session.table_token(&caller.gate, table.id).await? {
+        config["s3.session-token"] = text.into();
+        // With these two, Java's readers get a new token in time, without loading the table again.
+        config["s3.session-token-expires-at-ms"] = expires_at.saturating_mul(1000).to_string().into();
+        config["client.refresh-credentials-endpoint"] =
+            format!("v1/namespaces/{NAMESPACE}/tables/{}/credentials", table.name).into();
+    }
+    Ok(config)
 }
 
 /// This server as the client has called it, also behind a proxy that ends TLS. A wrong header misleads only its sender.

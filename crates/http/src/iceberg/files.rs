@@ -87,7 +87,8 @@ pub(super) async fn serve(api: &Api, head: &Parts, path: &str) -> Result<Respons
         .header(header::ETAG, format!(r#""{:x}-{:x}-{:x}""#, object.epoch, object.number, object.salt));
     if let Some(range) = head.headers.get(header::RANGE).and_then(|range| range_in(range.to_str().ok()?, size)) {
         if range.is_empty() {
-            return Err(Failure(Refusal::new(Code::BeyondEnd, format!("the file has {size} bytes"))));
+            let failure = Failure(Refusal::new(Code::BeyondEnd, format!("the file has {size} bytes")));
+            return Ok(([(header::CONTENT_RANGE, format!("bytes */{size}"))], failure).into_response());
         }
         let described = format!("bytes {}-{}/{size}", range.start, range.end - 1);
         answer = answer.status(StatusCode::PARTIAL_CONTENT).header(header::CONTENT_RANGE, described);

@@ -130,12 +130,7 @@ fn decode_kind(command: Wire) -> Result<Command, DecodeError> {
             partitions: partition_ids(&wire.partitions)?,
             at: Timestamp::from_nanos(wire.at),
         }),
-        Wire::SetReadonly(wire) => Command::SetReadonly(SetReadonly {
-            name: stream_name(&wire.name)?,
-            partitions: partition_ids(&wire.partitions)?,
-            readonly: wire.readonly,
-            at: Timestamp::from_nanos(wire.at),
-        }),
+        Wire::SetReadonly(wire) => Command::SetReadonly(decode_readonly(&wire)?),
         Wire::AlterStream(wire) => Command::AlterStream(decode_alter(wire)?),
         Wire::FenceBroker(wire) => Command::FenceBroker(decode_life(&wire)?),
         Wire::UnfenceBroker(wire) => Command::UnfenceBroker(decode_life(&wire)?),
@@ -189,6 +184,15 @@ fn decode_kind(command: Wire) -> Result<Command, DecodeError> {
         | Wire::AttachArchive(_)
         | Wire::FinishCopy(_)) => Command::Archive(archive::decode_command(wire)?),
         Wire::ChangeAccess(wire) => Command::ChangeAccess(Box::new(decode_access(wire)?)),
+    })
+}
+
+fn decode_readonly(wire: &v1::SetReadonlyCommand) -> Result<SetReadonly, DecodeError> {
+    Ok(SetReadonly {
+        name: stream_name(&wire.name)?,
+        partitions: partition_ids(&wire.partitions)?,
+        readonly: wire.readonly,
+        at: Timestamp::from_nanos(wire.at),
     })
 }
 

@@ -23,7 +23,8 @@ const BYTES_PER_PERMIT: usize = 2048;
 /// The text with [`Queue::created_at`]. Backups and links copy the texts, and earlier releases keep one with a dot.
 const CREATED_AT: &str = "liftbridge.created.at";
 
-/// The user with whose rights and quotas the servers copy the failed messages of a queue, or read the stream of a table.
+/// The user with whose rights and quotas the servers copy the failed messages of a queue, or read the stream of a
+/// table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QueueOwner {
     /// A client, as it has logged in.

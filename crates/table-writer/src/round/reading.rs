@@ -47,7 +47,8 @@ pub(super) async fn next_messages(
     Err(format!("partition {partition} gives no messages yet: its leader is new, or they are in the archive"))
 }
 
-/// After an unclean election, or a power cut without syncs, other messages have the last offsets that the table has read.
+/// After an unclean election, or a power cut without syncs, other messages have the last offsets that the table has
+/// read.
 async fn compare_logs(reader: &SourceReader, draft: &mut Draft, partition: PartitionId) -> Result<(), String> {
     let position = draft.state.position(partition);
     let known = position.leader_epoch().unwrap_or(liftbridge_types::LeaderEpoch::new(u64::MAX));

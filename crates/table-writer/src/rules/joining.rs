@@ -1,7 +1,7 @@
 //! Chooses the small files that are joined next.
 //!
-//! A round each minute makes 1,440 files a day, and a reader pays for each one. So when a day has 24 small files, the 16
-//! smallest become one. The 8 others are the results of earlier joins, and are left alone until they are among the
+//! A round each minute makes 1,440 files a day, and a reader pays for each one. So when a day has 24 small files, the
+//! 16 smallest become one. The 8 others are the results of earlier joins, and are left alone until they are among the
 //! smallest again. When the day is over, the rest is joined.
 
 use std::collections::BTreeMap;

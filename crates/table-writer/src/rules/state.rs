@@ -109,11 +109,11 @@ impl TableState {
         }
     }
 
-    /// Skips to where an operator has said, unless the table has passed that. `count` tells how many of some offsets can
-    /// have had a message.
+    /// Skips to where an operator has said, unless the table has passed that. `count` tells how many of some offsets
+    /// can have had a message.
     pub(crate) fn skip(&mut self, partition: PartitionId, to: Offset, count: impl FnOnce(Range<Offset>) -> u64) {
         let next = self.position(partition).next();
-        if next <= to {
+        if next < to {
             self.missed_offsets = self.missed_offsets.saturating_add(count(next..to));
             self.set(partition, Position::new(to, None));
         }

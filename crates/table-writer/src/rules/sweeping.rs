@@ -1,7 +1,7 @@
 //! Decides which objects of a table may be deleted.
 //!
-//! An object goes an hour after a sweep has found that no snapshot needs it. That hour is for the queries that still read
-//! an expired snapshot. It is elapsed time, so no clock can shorten it.
+//! An object goes an hour after a sweep has found that no snapshot needs it. That hour is for the queries that still
+//! read an expired snapshot. It is elapsed time, so no clock can shorten it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -33,13 +33,12 @@ impl Unneeded {
     /// When an object is lost. Then the unneeded ones may be the only copies of its rows.
     pub(crate) fn note(
         &mut self,
-        stored: Vec<TableObject>,
+        stored: &BTreeSet<TableObject>,
         needed: &BTreeSet<TableObject>,
         unsettled: TableObject,
         now: Duration,
     ) -> Result<Vec<TableObject>, Missing> {
-        let stored = BTreeSet::from_iter(stored);
-        if let Some(missing) = needed.difference(&stored).next() {
+        if let Some(missing) = needed.difference(stored).next() {
             return Err(Missing(*missing));
         }
         let is_settled = |object: &&TableObject| (object.epoch, object.number) < (unsettled.epoch, unsettled.number);
@@ -61,10 +60,10 @@ mod tests {
 
     #[test]
     fn an_object_goes_an_hour_after_it_was_found_settled_and_unneeded() {
-        let stored = vec![object(1, 9), object(2, 0), object(2, 1), object(2, 5), object(3, 0)];
+        let stored = BTreeSet::from([object(1, 9), object(2, 0), object(2, 1), object(2, 5), object(3, 0)]);
         let mut unneeded = Unneeded::new(Duration::from_hours(1));
         let mut sweep = |minute, needed: &[_]| {
-            unneeded.note(stored.clone(), &needed.iter().copied().collect(), object(2, 5), Duration::from_mins(minute))
+            unneeded.note(&stored, &needed.iter().copied().collect(), object(2, 5), Duration::from_mins(minute))
         };
         assert_eq!(sweep(0, &[object(2, 0), object(2, 1)]), Ok(vec![]));
         assert_eq!(sweep(60, &[object(2, 1)]), Ok(vec![object(1, 9)]));

@@ -70,8 +70,8 @@ impl FileSummary {
     }
 }
 
-/// A wrong bound silently hides rows. So only the outermost columns of whole numbers, dates and times have one, and only
-/// if their type cannot be promoted: readers would have to know that an old bound has fewer bytes.
+/// A wrong bound silently hides rows. So only the outermost columns of whole numbers, dates and times have one, and
+/// only if their type cannot be promoted: readers would have to know that an old bound has fewer bytes.
 fn has_summary(leaf: &ColumnDescriptor) -> bool {
     leaf.path().parts().len() == 1
         && match (leaf.physical_type(), leaf.logical_type_ref()) {

@@ -5,7 +5,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use parquet::column::reader::{ColumnReader, get_typed_column_reader};
-use parquet::column::writer::{ColumnWriter, ColumnWriterImpl};
+use parquet::column::writer::{ColumnCloseResult, ColumnWriter, ColumnWriterImpl};
 use parquet::data_type::DataType;
 use parquet::errors::ParquetError;
 use parquet::file::reader::{FileReader as _, SerializedFileReader};
@@ -14,13 +14,17 @@ use parquet::file::writer::SerializedFileWriter;
 use super::{DataFile, FormatError};
 use crate::file::table_properties;
 
-/// A new row group takes no further old one once it has so many values, or bytes before compression.
-const GROUP_VALUES_TARGET: i64 = 2_000_000;
-const GROUP_BYTES_TARGET: i64 = 8 * 1024 * 1024;
+/// Row groups become one as long as they have no more values than this together, and no more bytes without encoding.
+const GROUP_VALUES_MAX: i64 = 8_000_000;
+const GROUP_BYTES_MAX: i64 = 8 * 1024 * 1024;
+/// Values that fitted the dictionaries of two row groups may not fit one, and then take far more room. So from this
+/// size on, the remaining row groups are copied as they are.
+const ENCODED_BYTES_MAX: usize = 16 * 1024 * 1024;
 const ROWS_AT_ONCE: usize = 1024;
 
 /// A file that is being made of others.
 pub struct Join {
+    files: Vec<Bytes>,
     sources: Vec<SerializedFileReader<Bytes>>,
     /// The row groups that are not copied yet.
     groups: VecDeque<SourceGroup>,
@@ -40,7 +44,7 @@ impl Join {
     /// # Errors
     /// When one cannot be read, or they differ in their columns.
     pub fn new(files: Vec<Bytes>, columns_version: u32) -> Result<Self, FormatError> {
-        let sources: Result<Vec<_>, _> = files.into_iter().map(SerializedFileReader::new).collect();
+        let sources: Result<Vec<_>, _> = files.iter().cloned().map(SerializedFileReader::new).collect();
         let sources = sources.map_err(FormatError::because)?;
         let mut schemas = sources.iter().map(|it| it.metadata().file_metadata().schema_descr().root_schema_ptr());
         let schema = schemas.next().filter(|first| schemas.all(|other| other == *first));
@@ -48,7 +52,7 @@ impl Join {
         let writer = SerializedFileWriter::new(Vec::new(), schema, table_properties()).map_err(FormatError::because)?;
         let groups_of = |file: usize| (0..sources[file].num_row_groups()).map(move |group| SourceGroup { file, group });
         let groups = (0..sources.len()).flat_map(groups_of).collect();
-        Ok(Self { sources, groups, writer, columns_version })
+        Ok(Self { files, sources, groups, writer, columns_version })
     }
 
     /// Writes one row group. Returns the file after the last one.
@@ -56,8 +60,11 @@ impl Join {
     /// # Errors
     /// When a file cannot be read.
     pub fn step(&mut self) -> Result<Option<DataFile>, FormatError> {
-        let groups = self.next_groups();
-        self.copy_groups(&groups).map_err(FormatError::because)?;
+        let copied = match self.next_groups()[..] {
+            [single] => self.copy_unchanged(single),
+            ref several => self.merge(several),
+        };
+        copied.map_err(FormatError::because)?;
         if !self.groups.is_empty() {
             return Ok(None);
         }
@@ -69,19 +76,40 @@ impl Join {
         let mut groups = Vec::new();
         let mut value_count = 0;
         let mut bytes = 0;
-        while value_count < GROUP_VALUES_TARGET
-            && bytes < GROUP_BYTES_TARGET
-            && let Some(next) = self.groups.pop_front()
-        {
+        while let Some(&next) = self.groups.front() {
             let group = self.sources[next.file].metadata().row_group(next.group);
             value_count += group.columns().iter().map(|column| column.num_values()).sum::<i64>();
-            bytes += group.total_byte_size();
-            groups.push(next);
+            let texts = group.columns().iter().filter_map(|column| column.unencoded_byte_array_data_bytes());
+            bytes += group.total_byte_size().max(texts.sum());
+            let has_room = value_count <= GROUP_VALUES_MAX
+                && bytes <= GROUP_BYTES_MAX
+                && self.writer.bytes_written() < ENCODED_BYTES_MAX;
+            if !has_room && !groups.is_empty() {
+                break;
+            }
+            groups.extend(self.groups.pop_front());
         }
         groups
     }
 
-    fn copy_groups(&mut self, groups: &[SourceGroup]) -> Result<(), ParquetError> {
+    fn copy_unchanged(&mut self, SourceGroup { file, group }: SourceGroup) -> Result<(), ParquetError> {
+        let group = self.sources[file].metadata().row_group(group);
+        let mut target = self.writer.next_row_group()?;
+        for column in group.columns() {
+            let written = ColumnCloseResult {
+                bytes_written: column.compressed_size().unsigned_abs(),
+                rows_written: group.num_rows().unsigned_abs(),
+                metadata: column.clone(),
+                bloom_filter: None,
+                column_index: None,
+                offset_index: None,
+            };
+            target.append_column(&self.files[file], written)?;
+        }
+        target.close().map(drop)
+    }
+
+    fn merge(&mut self, groups: &[SourceGroup]) -> Result<(), ParquetError> {
         let mut target = self.writer.next_row_group()?;
         let mut position = 0;
         while let Some(mut column) = target.next_column()? {
@@ -115,7 +143,8 @@ fn copy_column<T: DataType>(reader: ColumnReader, writer: &mut ColumnWriterImpl<
         if definitions.is_empty() {
             return Ok(());
         }
-        writer.write_batch(&values, Some(&definitions), Some(&repetitions))?;
+        // A column outside of lists and maps has no levels of repetition.
+        writer.write_batch(&values, Some(&definitions), (!repetitions.is_empty()).then_some(&repetitions))?;
     }
 }
 

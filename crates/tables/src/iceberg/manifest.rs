@@ -52,6 +52,7 @@ fn schema() -> Value {
         required(102, "partition", record("r102", &[day])),
         required(103, "record_count", "long"),
         required(104, "file_size_in_bytes", "long"),
+        by_column(108, "column_sizes", 117, "long"),
         by_column(109, "value_counts", 119, "long"),
         by_column(110, "null_value_counts", 121, "long"),
         by_column(125, "lower_bounds", 126, "bytes"),
@@ -95,6 +96,8 @@ fn put_entry(out: &mut Encoder, entry: &ManifestEntry) {
     out.some().long(entry.day.0);
     out.count(*rows);
     out.count(*bytes);
+    // No column has its size here. PyIceberg's `inspect.entries()` fails without an empty map of them.
+    out.some().count(0);
     out.some().array(columns, |out, column| {
         out.long(column.id);
         out.count(*rows);
@@ -140,6 +143,7 @@ fn take_entry(input: &mut Decoder<'_>) -> Option<ManifestEntry> {
     let day = Day(input.some()?.long()?);
     let rows = input.long()?;
     let bytes = input.long()?;
+    input.some()?.expect(0)?;
     let take_count = |it: &mut Decoder<'_>| Some(ColumnSummary { id: it.long()?, nulls: it.long()?, bounds: None });
     let take_bound = |it: &mut Decoder<'_>| Some((it.long::<i32>()?, it.bytes()?.to_vec()));
     input.some()?.array(take_count)?;

@@ -164,7 +164,8 @@ impl TableMetadata {
         }
     }
 
-    /// A snapshot that can follow the current one. [Count](Snapshot::count) its manifests, and then [add](Self::add) it.
+    /// A snapshot that can follow the current one. [Count](Snapshot::count) its manifests, and then [add](Self::add)
+    /// it.
     pub fn next_snapshot(&self, id: SnapshotId, operation: Operation, manifest_list: String) -> Snapshot {
         let Totals { rows, files, bytes } = self.totals();
         let operation = match operation {

@@ -17,7 +17,8 @@ pub(super) const DAY_FIELD_ID: i32 = 1000;
 /// The id of `_time`, which is the third column.
 const TIME_ID: i32 = 3;
 
-/// No field of a message gets a column with one of these names. Most are Iceberg's metadata columns.
+/// No field of a message gets a column with one of these names. Most are Iceberg's metadata columns, and those with
+/// two underscores are Arrow's.
 pub(super) const RESERVED_NAMES: &[&str] = &[
     PARTITION_COLUMN,
     DAY_FIELD,
@@ -30,6 +31,11 @@ pub(super) const RESERVED_NAMES: &[&str] = &[
     "_change_type",
     "_change_ordinal",
     "_commit_snapshot_id",
+    "_last_updated_timestamp",
+    "__filename",
+    "__batch_index",
+    "__fragment_index",
+    "__last_in_fragment",
 ];
 
 /// What a table has to remember of its columns.
@@ -44,6 +50,11 @@ pub struct TableColumns {
 }
 
 impl TableColumns {
+    /// The number of its fields, with the nested ones.
+    pub fn field_count(&self) -> u64 {
+        self.ids.last().unsigned_abs().into()
+    }
+
     pub(super) fn all(&self) -> Vec<DataField> {
         let mut all = with_head_and_tail(&self.fields, "_");
         PARTITION_COLUMN.clone_into(&mut all[0].name);

@@ -125,7 +125,7 @@ fn a_folder_of_format_2_keeps_a_column_for_each_name_and_says_so() {
     for [old, new] in [by_alias, by_number] {
         let folder = tempfile::tempdir().unwrap();
         let old_file = File::create(folder.path().join(format!("00000-{0:020}-{0:020}.parquet", 0))).unwrap();
-        let (_, schema) = crate::columns::Columns::new([("amount", &DataType::Long)].into_iter()).unwrap();
+        let (_, schema) = crate::columns::Columns::new(&[DataField::new("amount", DataType::Long)], None).unwrap();
         let mut writer = SerializedFileWriter::new(old_file, schema, Default::default()).unwrap();
         writer.append_key_value_metadata(KeyValue::new("liftbridge.export".to_owned(), FOOTER.to_owned()));
         writer.close().unwrap();

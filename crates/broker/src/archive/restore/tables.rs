@@ -1,6 +1,6 @@
 //! Restores Iceberg tables. A backup has their definitions, but not their files.
 
-use liftbridge_metadata_raft::{Table, TableProgress};
+use liftbridge_metadata_raft::{Table, TableObjectKind, TableProgress};
 use liftbridge_types::{Offset, PartitionId, StreamId};
 
 use super::plan::{Plan, Planned};
@@ -42,6 +42,13 @@ impl TableCalls<'_> {
         if let Some(moved) = plan.locations.iter().find(|location| location.id() == old.archive.id()) {
             table.archive = moved.clone();
         }
+        // A writer would take an empty folder for that of a new table. It waits for a store that does not answer.
+        if let Ok(objects) = self.folder_of(&table)?.objects().await
+            && old.metadata().is_some()
+            && objects.iter().all(|object| object.kind != TableObjectKind::Metadata)
+        {
+            return Err(TableError::Refused(format!("the store does not have its folder {}", old.location)));
+        }
         match restored {
             Some((Planned { stream, .. }, id)) => {
                 table.stream = stream.definition.name.clone();
@@ -50,7 +57,8 @@ impl TableCalls<'_> {
             }
             None => {
                 table.stream_id = StreamId::new(0);
-                table.restored_ends = numbered([Offset::MAX].into_iter()).collect();
+                let count = old.progress.contents.as_ref().map_or(1, |contents| contents.next_offsets.len().max(1));
+                table.restored_ends = numbered(std::iter::repeat_n(Offset::MAX, count)).collect();
             }
         }
         self.add(table).await?;

@@ -50,11 +50,15 @@ impl Decoding {
     /// The type of a decoded key or value.
     ///
     /// # Errors
-    /// When its schema, or an earlier version of that, is out of reach.
+    /// When an earlier version of its schema has to be looked up.
     pub fn data_type(&self, part: MessagePart, decoded: &Decoded) -> Result<DataType, NotDecoded> {
         let decoder = if part == MessagePart::Key { self.keys.decoder() } else { &self.decoder };
-        let found = self.exactly(|answers| Some(decoder.data_type(decoded.schema_id, decoded.record, answers)))?;
-        Ok(found.and_then(Result::ok).unwrap_or(DataType::Json))
+        // Other users' subjects may have the same schema. Their hidden versions count as absent.
+        match decoder.data_type(decoded.schema_id, decoded.record, self) {
+            Ok(data_type) => Ok(data_type),
+            Err(ValidateError::Mismatch(_)) => Ok(DataType::Json),
+            Err(ValidateError::NeedsLookup(name)) => Err(NotDecoded::NeedsLookup(name)),
+        }
     }
 
     /// Asks the registry.

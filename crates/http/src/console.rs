@@ -81,6 +81,7 @@ const FILES: &[(&str, &str)] = files![
     "queues.js",
     "queue_changes.js",
     "dead_letters.js",
+    "tables.js",
     "schemas.js",
     "difference.js",
     "cluster.js",

@@ -12,12 +12,14 @@ import { queue } from "./queues.js";
 import { schema, schemas } from "./schemas.js";
 import { stream } from "./stream.js";
 import { streams } from "./streams.js";
+import { icebergTable, tables } from "./tables.js";
 
-const PAGES = new Map(
-  Object.entries({ overview, streams, stream, groups, group, queue, clients, schemas, schema, cluster, access, publish }),
-);
+const PAGES = new Map([
+  ...Object.entries({ overview, streams, groups, tables, clients, schemas, cluster, access, publish }),
+  ...Object.entries({ stream, group, queue, table: icebergTable, schema }),
+]);
 /** The list that a page belongs to. */
-const PARENTS = { stream: "streams", group: "groups", queue: "groups", schema: "schemas" };
+const PARENTS = { stream: "streams", group: "groups", queue: "groups", table: "tables", schema: "schemas" };
 const REFRESH_MILLISECONDS = 5000;
 const RENEWAL_MILLISECONDS = 30_000;
 const FOCUSABLE = "a, button, [tabindex]";

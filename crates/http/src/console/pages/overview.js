@@ -19,6 +19,7 @@ const PLACES = {
   queue: (queue) => ["queue", { queue }],
   "dead-letters": (queue) => ["queue", { queue }],
   mqtt: () => ["cluster", { tab: "mqtt" }],
+  table: (table) => ["table", { table }],
 };
 
 /** @param {import("./app.js").Visit} visit */

@@ -52,8 +52,9 @@ class Terminal:
                     printed += (more := demo.stdout.readline())
                     assert more, f"the demo has ended:\n{printed}"
                 watchdog.cancel()
-                curl, kcat, admin = (self.run(suggested) for suggested in re.findall(r"^  (.*)", printed, re.MULTILINE))
-                assert r'\"year\":2013' in curl and '"year":2013' in kcat and "weather" in admin
+                suggestions = re.findall(r"^  (.*)", printed.split("Try in another terminal")[1], re.MULTILINE)
+                curl, kcat, admin, table = map(self.run, suggestions)
+                assert r'\"year\":2013' in curl and '"year":2013' in kcat and "weather" in admin and "ATTACH" in table
                 yield
             finally:
                 watchdog.cancel()
@@ -128,7 +129,9 @@ class Reader:
 
 
 def blocks_of(page):
-    return re.findall(r"^```(\w*)\n(.*?)^```$", page.read_text(), re.MULTILINE | re.DOTALL)
+    """`conformance/tables` runs the SQL, because it has DuckDB."""
+    blocks = re.findall(r"^```(\w*)\n(.*?)^```$", page.read_text(), re.MULTILINE | re.DOTALL)
+    return [(language, code) for language, code in blocks if language != "sql"]
 
 
 def test_the_readme_works_from_top_to_bottom(request, tmp_path):

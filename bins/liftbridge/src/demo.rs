@@ -18,10 +18,11 @@ const SAMPLE: &[u8] = include_bytes!("../../../tests/data/nyc-weather-sample.csv
 const SAMPLE_FILE: &str = "weather.csv";
 
 /// The commands that the demo shows and runs, after `liftbridge admin`.
-const STEPS: [&str; 3] = [
+const STEPS: [&str; 4] = [
     "streams create weather --partitions 2",
     "publish weather --csv --json-rows --file weather.csv --key-column origin",
     "subscribe weather --limit 3 --values",
+    "tables create weather --every 5s",
 ];
 
 #[derive(Clone, Copy, Debug, clap::Args)]
@@ -109,6 +110,7 @@ Try in another terminal:
   curl '{http}/v1/streams/weather/messages?limit=2'
   kcat -b {kafka} -C -t weather -c 2
   {program} admin --address {grpc} streams list
+  {program} admin --address {grpc} tables describe weather
 
 A server with the same protocols that keeps its data: {program} server --kafka-listen on --embedded-nats --mqtt-listen on
 

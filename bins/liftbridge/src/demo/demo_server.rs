@@ -54,6 +54,11 @@ impl DemoServer {
         }
         let directory = TempDir::with_prefix("liftbridge-demo-").map_err(DemoError::Directory)?;
         command.args(["--embedded-nats", "--level", "warn", "--data-dir"]).arg(directory.path().join("data"));
+        let store = directory.path().join("store");
+        std::fs::create_dir(&store).map_err(DemoError::Directory)?;
+        command
+            .env("LIFTBRIDGE_STORAGE_TIERED_REMOTE_TYPE", "local")
+            .env("LIFTBRIDGE_STORAGE_TIERED_REMOTE_PATH", store);
         let process = command.stdout(Stdio::piped()).spawn().map_err(|error| CannotStart { program, error })?;
         let mut server = Self { process, directory, addresses: Addresses::default() };
         server.addresses = server.wait_until_ready()?;

@@ -22,6 +22,8 @@ pub(crate) enum World {
     /// A cluster with JetStream's clients.
     #[value(name = "jetstream")]
     JetStream,
+    /// A cluster that keeps an Iceberg table.
+    Tables,
     /// Each, in turn.
     #[value(alias = "both")]
     All,
@@ -35,6 +37,7 @@ impl World {
             Self::Federation => "federation",
             Self::Mqtt => "mqtt",
             Self::JetStream => "jetstream",
+            Self::Tables => "tables",
             Self::All => "all",
         }
     }

@@ -48,7 +48,9 @@ pub(crate) fn run(arguments: &SoakArguments) -> Result<(), Failure> {
         logs: program.with_file_name("seeds"),
         program,
         worlds: match arguments.world {
-            World::All => vec![World::Node, World::Cluster, World::Federation, World::Mqtt, World::JetStream],
+            World::All => {
+                vec![World::Node, World::Cluster, World::Federation, World::Mqtt, World::JetStream, World::Tables]
+            }
             world => vec![world],
         },
         first_seed: arguments.seed.unwrap_or_else(sim::fresh_seed),

@@ -23,6 +23,9 @@ mod summary;
 mod trace;
 mod world;
 
-pub use cluster::{ClusterFault, JetStreamFault, MqttFault, run_cluster, run_federation, run_jetstream, run_mqtt};
+pub use cluster::{
+    ClusterFault, JetStreamFault, MqttFault, TableFault, run_cluster, run_federation, run_jetstream, run_mqtt,
+    run_tables,
+};
 pub use run::{Failure, WorldKind, run};
 pub use summary::{ACKED, REUSED_FILES, Summary};

@@ -18,6 +18,8 @@ pub enum WorldKind {
     Mqtt,
     /// A cluster with JetStream's clients.
     JetStream,
+    /// A cluster that keeps an Iceberg table.
+    Tables,
 }
 
 impl WorldKind {
@@ -29,6 +31,7 @@ impl WorldKind {
             Self::Federation => "federation",
             Self::Mqtt => "mqtt",
             Self::JetStream => "jetstream",
+            Self::Tables => "tables",
         }
     }
 }

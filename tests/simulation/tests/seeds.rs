@@ -347,10 +347,53 @@ fn each_planted_fault_breaks_its_rule_about_jetstream() {
 }
 
 #[test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
+fn no_seed_with_a_table_breaks_a_rule() {
+    let sum = check_world("tables", 0, 4);
+    for (name, least) in [
+        ("table rows", 200),
+        ("table snapshots: append", 100),
+        ("table snapshots: replace", 6),
+        ("table snapshots: delete", 1),
+        ("table epochs", 12),
+        ("table objects deleted", 400),
+    ] {
+        assert!(sum.count(name) >= least, "the runs reach too few of `{name}`:\n{sum}");
+    }
+    assert!(sum.count("partitions given up") * 10 <= sum.count("partitions"), "too much is excused:\n{sum}");
+}
+
+#[test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
+fn each_planted_fault_breaks_its_rule_about_tables() {
+    for (fault, expected) in [
+        ("SkippedOffset", "is no row"),
+        ("RepeatedOffset", "is two rows"),
+        ("PartialRewrite", "`replace` has changed the rows"),
+        ("LostManifest", "which was never stored"),
+        ("ReusedName", "is written twice"),
+        ("FormerWriterCommits", "a former writer has committed"),
+        ("EagerDelete", "is deleted, and a later snapshot uses it"),
+        ("ReusedFieldId", "and now means"),
+        ("NarrowedType", "has changed from"),
+        ("WrongBound", "is out of the bounds"),
+        ("RefusedUploads", "the lag does not end"),
+        ("IgnoredDeletes", "the orphan"),
+        ("UnreadableFiles", "too many files are left"),
+    ] {
+        let is_caught = |seed| {
+            let output = run_one("tables", seed, 0, &["--fault", fault]);
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(expected)
+        };
+        assert!(CALM_SEEDS.into_iter().any(is_caught), "{fault} is not caught in the seeds {CALM_SEEDS:?}");
+    }
+}
+
+#[test]
 #[cfg(target_os = "linux")] // Other systems have another source of random bytes.
 #[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
 fn a_seed_is_one_run_of_whole_servers() {
-    for world in ["cluster", "federation", "mqtt", "jetstream"] {
+    for world in ["cluster", "federation", "mqtt", "jetstream", "tables"] {
         assert_eq!(check_world(world, 1, 1), check_world(world, 1, 1));
     }
 }

@@ -9,7 +9,9 @@ use std::process::{Command, ExitCode, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use liftbridge_dice::Dice;
-use liftbridge_simulation::{Failure, Summary, WorldKind, run, run_cluster, run_federation, run_jetstream, run_mqtt};
+use liftbridge_simulation::{
+    Failure, Summary, WorldKind, run, run_cluster, run_federation, run_jetstream, run_mqtt, run_tables,
+};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -108,7 +110,7 @@ fn log_as_asked() -> Result<(), String> {
 }
 
 fn simulate(arguments: &[String]) -> Result<(), String> {
-    let usage = "usage: sim --world node|cluster|federation|mqtt|jetstream|all --seed N --steps M --seeds K";
+    let usage = "usage: sim --world node|cluster|federation|mqtt|jetstream|tables|all --seed N --steps M --seeds K";
     let value = |name: &str| arguments.iter().skip_while(|argument| *argument != name).nth(1).ok_or(usage);
     let number = |name: &str| value(name)?.parse::<u64>().map_err(|_| usage);
     let (first, steps) = (number("--seed")?, number("--steps")?);
@@ -121,7 +123,15 @@ fn simulate(arguments: &[String]) -> Result<(), String> {
         "federation" => &[WorldKind::Federation],
         "mqtt" => &[WorldKind::Mqtt],
         "jetstream" => &[WorldKind::JetStream],
-        "all" => &[WorldKind::Node, WorldKind::Cluster, WorldKind::Federation, WorldKind::Mqtt, WorldKind::JetStream],
+        "tables" => &[WorldKind::Tables],
+        "all" => &[
+            WorldKind::Node,
+            WorldKind::Cluster,
+            WorldKind::Federation,
+            WorldKind::Mqtt,
+            WorldKind::JetStream,
+            WorldKind::Tables,
+        ],
         "one-node" => return tell_parent(run(first, steps)),
         "one-cluster" => {
             let fault = value("--fault").ok().map(|name| name.parse()).transpose()?;
@@ -135,6 +145,10 @@ fn simulate(arguments: &[String]) -> Result<(), String> {
         "one-jetstream" => {
             let fault = value("--fault").ok().map(|name| name.parse()).transpose()?;
             return tell_parent(run_jetstream(first, steps, fault));
+        }
+        "one-tables" => {
+            let fault = value("--fault").ok().map(|name| name.parse()).transpose()?;
+            return tell_parent(run_tables(first, steps, fault));
         }
         _ => return Err(usage.to_owned()),
     };

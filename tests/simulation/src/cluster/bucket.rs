@@ -1,7 +1,7 @@
 //! An object store in memory, which all servers of a world share. Its requests take time, and some fail before or
 //! after their effect.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,14 +9,46 @@ use std::time::Duration;
 use bytes::Bytes;
 use liftbridge_dice::Dice;
 use liftbridge_tiered_storage::{Cause, Listed, Operation, Store, StoreError, StoreFuture, Stores};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep_until};
+
+use super::tables::Saboteur;
 
 pub(super) const URL: &str = "s3://simulated";
 const DELAY_MAX_MS: u64 = 40;
 const FAULT_PERCENT: u64 = 2;
 
-type Objects = BTreeMap<String, Bytes>;
+/// What the store has, and what has happened to it.
+#[derive(Debug, Default)]
+pub(super) struct Objects {
+    pub(super) stored: BTreeMap<String, Bytes>,
+    pub(super) deleted: BTreeSet<String>,
+    pub(super) overwritten: BTreeSet<String>,
+    /// Whether no request fails any more.
+    pub(super) is_mended: bool,
+    pub(super) saboteur: Option<Saboteur>,
+}
+
+impl Objects {
+    pub(super) fn put(&mut self, name: &str, content: Bytes) {
+        if self.stored.insert(name.to_owned(), content).is_some() || self.deleted.contains(name) {
+            self.overwritten.insert(name.to_owned());
+        }
+    }
+
+    pub(super) fn delete(&mut self, name: &str) {
+        self.stored.remove(name);
+        self.deleted.insert(name.to_owned());
+    }
+
+    /// Carries out a request with the planted fault, if there is one for this object.
+    fn sabotaged<T>(&mut self, name: &str, request: impl FnOnce(&mut Saboteur, &mut Self) -> T) -> Option<T> {
+        let mut saboteur = self.saboteur.take_if(|_| name.contains("/tables/"))?;
+        let result = request(&mut saboteur, self);
+        self.saboteur = Some(saboteur);
+        Some(result)
+    }
+}
 
 /// A handle to the store.
 #[derive(Clone, Debug)]
@@ -28,6 +60,10 @@ pub(super) struct Bucket {
 impl Bucket {
     pub(super) fn new(seed: u64) -> Self {
         Self { objects: Arc::default(), dice: Arc::new(Mutex::new(Dice::new(seed))) }
+    }
+
+    pub(super) fn objects(&self) -> MutexGuard<'_, Objects> {
+        self.objects.lock()
     }
 
     fn request<'a, T: Send>(
@@ -48,7 +84,7 @@ impl Bucket {
     async fn travel(&self) -> Result<(), Cause> {
         let arrival = Instant::now() + Duration::from_millis(self.dice.lock().below(DELAY_MAX_MS));
         sleep_until(arrival).await;
-        let is_lost = self.dice.lock().percent(FAULT_PERCENT);
+        let is_lost = self.dice.lock().percent(FAULT_PERCENT) && !self.objects().is_mended;
         if is_lost { Err(Cause::Unreachable("a packet is lost".to_owned())) } else { Ok(()) }
     }
 }
@@ -66,21 +102,25 @@ impl Store for Bucket {
 
     fn put<'a>(&'a self, name: &'a str, content: Bytes) -> StoreFuture<'a, ()> {
         self.request(Operation::Put, move |objects| {
-            objects.insert(name.to_owned(), content);
-            Some(())
+            let sabotaged = objects.sabotaged(name, |saboteur, objects| saboteur.put(objects, name, content.clone()));
+            if sabotaged.is_none() {
+                objects.put(name, content);
+            }
+            sabotaged.unwrap_or(Some(()))
         })
     }
 
     fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, Bytes> {
         self.request(Operation::Get, move |objects| {
-            let (object, range) = (objects.get(name)?, range.unwrap_or(0..u64::MAX));
+            objects.sabotaged(name, |saboteur, _| saboteur.get(name)).unwrap_or(Some(()))?;
+            let (object, range) = (objects.stored.get(name)?, range.unwrap_or(0..u64::MAX));
             let within = |position| usize::try_from(position).unwrap_or(usize::MAX).min(object.len());
             Some(object.slice(within(range.start)..within(range.end)))
         })
     }
 
     fn size<'a>(&'a self, name: &'a str) -> StoreFuture<'a, u64> {
-        self.request(Operation::Get, move |objects| Some(objects.get(name)?.len() as u64))
+        self.request(Operation::Get, move |objects| Some(objects.stored.get(name)?.len() as u64))
     }
 
     fn list<'a>(&'a self, folder: &'a str) -> StoreFuture<'a, Vec<Listed>> {
@@ -88,7 +128,7 @@ impl Store for Bucket {
             let name = name.strip_prefix(folder)?.strip_prefix('/')?.to_owned();
             Some(Listed { name, bytes: content.len() as u64 })
         };
-        self.request(Operation::List, move |objects| Some(objects.iter().filter_map(listed).collect()))
+        self.request(Operation::List, move |objects| Some(objects.stored.iter().filter_map(listed).collect()))
     }
 
     fn folders(&self) -> StoreFuture<'_, Vec<String>> {
@@ -97,7 +137,9 @@ impl Store for Bucket {
 
     fn delete<'a>(&'a self, name: &'a str) -> StoreFuture<'a, ()> {
         self.request(Operation::Delete, move |objects| {
-            objects.remove(name);
+            if objects.sabotaged(name, |saboteur, objects| saboteur.delete(objects, name)).is_none() {
+                objects.delete(name);
+            }
             Some(())
         })
     }

@@ -29,6 +29,7 @@ mod racks;
 mod readers;
 mod replicas;
 mod schemas;
+pub(super) mod tables;
 mod tombstones;
 mod transactions;
 mod watermark;

@@ -29,6 +29,7 @@ use liftbridge_links::{Links, LinksConfig};
 use liftbridge_metadata_raft::{Applied, ClusterState, LogIndex};
 use liftbridge_mqtt::MqttListener;
 use liftbridge_partition::Clock;
+use liftbridge_table_writer::TableWriters;
 use liftbridge_types::{HostPort, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -318,6 +319,7 @@ impl Parts {
             if dialer.is_some() {
                 tokio::spawn(Arc::clone(&links).run());
             }
+            let _writers = settings.has_tables.then(|| TableWriters::start(broker.clone(), super::tables::WRITERS));
             *self.client.lock() = Some(Client {
                 nats: settings.has_jetstream.then(|| Arc::new(nats::start_endpoint(&broker, gate.clone()))),
                 links,

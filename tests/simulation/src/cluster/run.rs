@@ -8,7 +8,8 @@ use super::fault::ClusterFault;
 use super::federation::Federation;
 use super::jetstream::JetStreamFault;
 use super::mqtt::MqttFault;
-use super::world::{JetStreamWorld, MqttWorld, World};
+use super::tables::TableFault;
+use super::world::{JetStreamWorld, MqttWorld, TablesWorld, World};
 use crate::run::{Failure, WorldKind};
 use crate::summary::Summary;
 use crate::trace::Trace;
@@ -59,6 +60,14 @@ pub fn run_mqtt(seed: u64, steps: u64, fault: Option<MqttFault>) -> Result<Summa
 /// See [`run_cluster`].
 pub fn run_jetstream(seed: u64, steps: u64, fault: Option<JetStreamFault>) -> Result<Summary, Failure> {
     run(JetStreamWorld::new(seed).with_fault(fault), WorldKind::JetStream, seed, steps)
+}
+
+/// The same for a cluster that keeps an Iceberg table.
+///
+/// # Errors
+/// See [`run_cluster`].
+pub fn run_tables(seed: u64, steps: u64, fault: Option<TableFault>) -> Result<Summary, Failure> {
+    run(TablesWorld::new(seed).with_fault(fault), WorldKind::Tables, seed, steps)
 }
 
 fn run(mut world: impl Simulated, kind: WorldKind, seed: u64, steps: u64) -> Result<Summary, Failure> {

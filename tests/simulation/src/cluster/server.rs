@@ -68,7 +68,9 @@ impl Server {
     /// The time that its clock shows.
     pub(super) fn wall(&self, now: Duration) -> Timestamp {
         let since = i64::try_from(now.as_nanos()).expect("runs are short");
-        Timestamp::from_nanos(BEGINNING.as_nanos() + since + self.clock_off + self.clock_error)
+        let beginning =
+            if self.settings.has_tables { BEGINNING.minus(super::tables::UNTIL_MIDNIGHT) } else { BEGINNING };
+        Timestamp::from_nanos(beginning.as_nanos() + since + self.clock_off + self.clock_error)
     }
 
     /// The index up to which it has applied the metadata.

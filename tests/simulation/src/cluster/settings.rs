@@ -64,6 +64,7 @@ pub(super) struct Settings {
     pub(super) racks: Option<Racks>,
     pub(super) has_mqtt: bool,
     pub(super) has_jetstream: bool,
+    pub(super) has_tables: bool,
 }
 
 /// The racks of a world, and how many of its servers vote.
@@ -186,6 +187,7 @@ impl Settings {
             racks: None,
             has_mqtt: false,
             has_jetstream: false,
+            has_tables: false,
         }
     }
 

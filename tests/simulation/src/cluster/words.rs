@@ -68,11 +68,11 @@ pub(super) fn is_output(name: &str) -> bool {
 }
 
 /// Whether this stream belongs to the servers, the transactional producers, the queue, the registry, MQTT,
-/// JetStream, or a test of deletion.
+/// JetStream, a table, or a test of deletion.
 pub(super) fn is_reserved(name: &str) -> bool {
     name.starts_with("__")
         || is_output(name)
-        || [DEAD_LETTERS, CHECKED, DELETIONS, LAST_COPY, jetstream::STREAM].contains(&name)
+        || [DEAD_LETTERS, CHECKED, DELETIONS, LAST_COPY, jetstream::STREAM, super::tables::STREAM].contains(&name)
         || is_mqtt_stream(name)
 }
 

@@ -22,6 +22,7 @@ mod jetstream;
 mod judging;
 mod last_copy;
 mod last_transactions;
+mod linking;
 mod members;
 mod moves;
 mod mqtt;
@@ -38,6 +39,7 @@ mod reading;
 mod registering;
 mod retention;
 mod rules;
+mod tables;
 mod transacting;
 mod transaction_judging;
 mod upgrade;
@@ -79,6 +81,7 @@ use queueing::Queueing;
 use reading::Question;
 use registering::Registering;
 use rules::Rules;
+pub(super) use tables::TablesWorld;
 use transacting::Transacting;
 use upgrade::Upgrade;
 
@@ -424,26 +427,6 @@ impl World {
         } else if self.servers.contains_key(&to) {
             self.network.send(self.now, from, to, packet, &mut self.dice);
         }
-    }
-
-    /// Tells servers, with some delay, whether they can reach the others.
-    fn notice_links(&mut self) -> Result<(), String> {
-        let numbers: Vec<u64> = self.servers.keys().copied().collect();
-        for from in self.numbers(Server::is_moving) {
-            for to in numbers.iter().copied().filter(|to| *to != from) {
-                let peers = |number| self.servers[number].process.as_ref().map(Process::peers);
-                let Some(own) = peers(&from) else { continue };
-                let listens = self.servers[&to].is_moving() && peers(&to).is_some_and(|peers| peers.is_open());
-                let is_up = own.is_up(to);
-                let is_stale = is_up && self.network.is_broken(from, to);
-                let open = listens && own.dials(to) && self.network.joins(from, to) && !is_stale;
-                if is_up != open && self.dice.percent(if self.healing { 50 } else { 7 }) {
-                    self.network.reconnect(from, to);
-                    self.with(from, |process| process.set_link(to, open))?;
-                }
-            }
-        }
-        Ok(())
     }
 
     /// Starts a process. Planned faults may make it end at once.

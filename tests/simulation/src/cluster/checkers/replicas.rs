@@ -27,6 +27,11 @@ impl Replicas {
         }
     }
 
+    /// The committed records of a partition, as far as servers have shown them.
+    pub(in crate::cluster) fn values(&self, partition: PartitionKey) -> impl Iterator<Item = (Offset, &[u8])> {
+        self.partitions.get(&partition).into_iter().flatten().map(|(offset, (_, value))| (*offset, &value[..]))
+    }
+
     /// The end of the last message before `end` that no later one of its key has replaced.
     pub(in crate::cluster) fn end_of_unreplaced(&self, partition: PartitionKey, end: Offset) -> Offset {
         let committed = self.partitions.get(&partition).into_iter().flatten();

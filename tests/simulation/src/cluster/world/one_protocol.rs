@@ -1,5 +1,5 @@
-//! What the worlds share whose only clients speak MQTT, or JetStream's API. Their rules judge a whole history, and some
-//! of them need a calm cluster.
+//! What the worlds share whose only clients speak MQTT, use JetStream's API, or fill a table. Their rules judge a whole
+//! history, and some of them need a calm cluster.
 
 use std::time::Duration;
 

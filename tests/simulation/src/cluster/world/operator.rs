@@ -116,6 +116,9 @@ impl World {
         if self.applications.is_on() && self.dice.percent(50) {
             return StreamName::new(jetstream::STREAM).expect("a legal name");
         }
+        if self.servers[&1].settings.has_tables && self.dice.percent(50) {
+            return StreamName::new(crate::cluster::tables::STREAM).expect("a legal name");
+        }
         if self.fleet.is_on() && self.dice.percent(50) {
             return StreamName::new(TOPIC_STREAMS[self.dice.index(TOPIC_STREAMS.len())]).expect("a legal name");
         }

@@ -122,8 +122,12 @@ pub fn measure(scale: &Scale, other: Option<&Path>, filter: &str) -> Result<Vec<
 }
 
 /// Starts this server with its data in `directory`.
-pub(crate) async fn start_with_all_listeners(program: &Path, directory: &TempDir) -> Result<Server, Failure> {
-    let mut command = command_of(program, &directory.path().join("data"), &with_all_listeners(Options::default()));
+pub(crate) async fn start_with_all_listeners(
+    program: &Path,
+    directory: &TempDir,
+    options: Options,
+) -> Result<Server, Failure> {
+    let mut command = command_of(program, &directory.path().join("data"), &with_all_listeners(options));
     Ok(Server::spawn(&mut command).await.map_err(|refusal| refusal.stderr)?)
 }
 
@@ -162,7 +166,7 @@ impl Paired {
 impl Build {
     async fn start(program: &Path) -> Result<Self, Failure> {
         let directory = directory::scratch()?;
-        let server = start_with_all_listeners(program, &directory).await?;
+        let server = start_with_all_listeners(program, &directory, Options::default()).await?;
         let connection = Connection::open(server.grpc, 0).await?;
         connection.create_streams(1).await?;
         let builder = Client::builder([server.grpc.to_string()]);

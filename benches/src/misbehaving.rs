@@ -7,6 +7,7 @@
 use std::time::{Duration, Instant};
 
 use liftbridge_tests::misbehaving::{self, Crowd, LARGER_BYTES, Mode, ROWS, SMALL_BYTES, Site, User};
+use liftbridge_tests::server::Options;
 use tokio::runtime::Builder;
 
 use crate::builds::start_with_all_listeners;
@@ -31,8 +32,10 @@ pub fn measure(scale: &Scale) -> Result<Vec<Row>, Failure> {
 
 async fn measure_mode(mode: Mode, time: Duration) -> Result<Vec<Row>, Failure> {
     let directory = directory::scratch()?;
-    let server = start_with_all_listeners(&directory::binaries()?.join("liftbridged"), &directory).await?;
-    let site = Site::prepare(&[&server], None, mode, misbehaving::Scale::full()).await?;
+    let store = directory::scratch()?;
+    let options = misbehaving::with_store(Options::default(), store.path());
+    let server = start_with_all_listeners(&directory::binaries()?.join("liftbridged"), &directory, options).await?;
+    let site = Site::prepare(&[&server], None, store.path(), mode, misbehaving::Scale::full()).await?;
     let (mut user, mut rows, mut failures) = (User::new(&site), Vec::new(), Vec::new());
     waits(&mut user, time / 8, &mut failures).await;
     for (role, row) in mode.roles().iter().flat_map(|role| ROWS.iter().map(move |row| (*role, row))) {

@@ -161,6 +161,7 @@ class Requests(BaseHTTPRequestHandler):
         store, target = self.server.store, urlsplit(self.path)
         name, body = unquote(target.path).removeprefix(f"/{BUCKET}").lstrip("/"), self.rfile.read(int(self.headers["Content-Length"] or 0))
         store.requests.append((self.command, name))
+        self.body = body
         if fault := store.fault(self):
             status, code, headers = fault
             self.answer(status, f"<Error><Code>{code}</Code><Key>{SECRET}</Key></Error>".encode(), headers)
@@ -181,7 +182,7 @@ class Requests(BaseHTTPRequestHandler):
         else:
             self.answer(200, content)
 
-    do_GET = do_PUT = do_DELETE = serve
+    do_GET = do_HEAD = do_PUT = do_DELETE = serve
 
     def answer(self, status, body=b"", headers=None):
         self.send_response_only(status)
@@ -189,7 +190,8 @@ class Requests(BaseHTTPRequestHandler):
         for name, value in ({"Content-Length": len(body), "ETag": '"1"', "Last-Modified": now, "Date": now} | (headers or {})).items():
             self.send_header(name, value)
         self.end_headers()
-        self.wfile.write(body)
+        if self.command != "HEAD":
+            self.wfile.write(body)
 
     def log_message(self, *_):
         pass

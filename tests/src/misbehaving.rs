@@ -7,7 +7,7 @@
 //! | `script`, `requests` | what the clients of one row send at one listener |
 //! | `crowd`, `http2` | sends that on raw sockets |
 //! | `user` | publishes and reads at every listener |
-//! | `site`, `schemas`, `jetstream` | the streams, users, rules and schemas of the servers |
+//! | `site`, `schemas`, `jetstream`, `tables` | the streams, users, rules, schemas and tables of the servers |
 //! | `listeners`, `kafka`, `mqtt` | connections and logins |
 
 mod crowd;
@@ -21,6 +21,7 @@ mod schemas;
 mod script;
 mod site;
 mod table;
+mod tables;
 mod user;
 
 pub use crowd::Crowd;
@@ -29,6 +30,7 @@ pub use listeners::{Listeners, Login, Protocol};
 pub use script::Scale;
 pub use site::{Mode, Role, Site, with_all_listeners};
 pub use table::{ROWS, Row, Tier, Work};
+pub use tables::with_store;
 pub use user::{HttpLink, LARGER_BYTES, SMALL_BYTES, User};
 
 /// The reason why a request failed.

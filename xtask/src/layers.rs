@@ -1,12 +1,14 @@
 //! Checks which of our crates depend on which others.
 
 mod layer;
+mod programs;
 mod table;
 mod tools;
 
 use std::collections::BTreeMap;
 
 use self::layer::{Layer, MayUse};
+use self::programs::PROGRAMS;
 use self::table::LAYERS;
 use self::tools::TOOLS;
 use crate::circles;
@@ -15,7 +17,7 @@ use crate::workspace::Failure;
 
 /// Compares the table with the dependencies that cargo reports.
 pub(crate) fn run() -> Result<(), Failure> {
-    let mut wrong = wrong_arrows(&[LAYERS, TOOLS].concat(), &Workspace::read()?.packages);
+    let mut wrong = wrong_arrows(&[LAYERS, PROGRAMS, TOOLS].concat(), &Workspace::read()?.packages);
     wrong.extend(circles::findings()?);
     if wrong.is_empty() { Ok(()) } else { Err(Failure(format!("layers\n  {}", wrong.join("\n  ")))) }
 }
@@ -134,10 +136,11 @@ mod tests {
 
     #[test]
     fn no_row_allows_an_arrow_upward() {
-        for (place, layer) in LAYERS.iter().enumerate() {
+        let layers = [LAYERS, PROGRAMS].concat();
+        for (place, layer) in layers.iter().enumerate() {
             let MayUse::Only(allowed) = layer.may_use else { continue };
             for name in allowed {
-                let target = LAYERS.iter().position(|other| other.name == *name);
+                let target = layers.iter().position(|other| other.name == *name);
                 assert!(target.is_some_and(|target| target < place), "`{}` -> `{name}` points upward", layer.name);
             }
         }

@@ -70,6 +70,7 @@ impl Crowd {
                     partition: site.partition,
                     scale: site.scale,
                     source: site.source.clone(),
+                    table_file: site.table_file.clone(),
                 };
                 Arc::new(Group {
                     script: (row.script)(&sender),

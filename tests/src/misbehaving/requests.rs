@@ -14,6 +14,7 @@ use super::kafka;
 use super::listeners::{HOST, Login, Protocol};
 use super::script::{Request, Scale};
 use super::site::{NOISE, QUEUE, WIDE};
+use super::tables::TableFile;
 use crate::api::wire;
 
 /// A misbehaving client at one listener.
@@ -26,6 +27,7 @@ pub(super) struct Sender {
     pub(super) scale: Scale,
     /// What the cluster tells a link about itself and its streams.
     pub(super) source: v1::SourceDescription,
+    pub(super) table_file: TableFile,
 }
 
 impl Sender {
@@ -140,7 +142,10 @@ impl Sender {
             // A literal that is not indexed (RFC 7541, 6.2.2).
             block.push(0);
             for text in [name, value] {
-                block.push(u8::try_from(text.len()).ok().filter(|length| *length < 127).expect("a short header"));
+                block.push(u8::try_from(text.len()).unwrap_or(u8::MAX).min(127));
+                if let Some(rest) = text.len().checked_sub(127) {
+                    prost::encode_length_delimiter(rest, &mut block).expect("memory takes all");
+                }
                 block.extend_from_slice(text.as_bytes());
             }
         }

@@ -16,6 +16,7 @@ use super::listeners::{Listeners, Login};
 use super::requests::lines;
 use super::schemas::{self, CHOICES, INVOICES, NULLS, NULLS_QUEUE};
 use super::script::Scale;
+use super::tables::{self, SAMPLES, TableFile};
 use crate::api::{self, Client, wire};
 use crate::server::{Options, Server, next_check, within};
 
@@ -54,6 +55,7 @@ const RULES: &[&str] = &[
     "allow eve read,write stream:wide",
     "allow eve read stream:nulls",
     "allow eve read stream:events",
+    "allow eve read stream:samples",
     "allow eve JoinConsumerGroup group:$JS/events/workers",
     "allow eve write stream:choices",
     "allow eve write subject:choices",
@@ -125,20 +127,23 @@ pub struct Site {
     pub(super) scale: Scale,
     /// What the cluster tells a link about itself and its streams.
     pub(super) source: v1::SourceDescription,
+    pub(super) table_file: TableFile,
     processes: Vec<u32>,
 }
 
 impl Site {
     /// Creates streams, users and rules on new servers. `authority` has signed their certificate, if they use TLS.
+    /// `store` is their folder for the files of tables.
     pub async fn prepare(
         servers: &[&Server],
         authority: Option<&str>,
+        store: &Path,
         mode: Mode,
         scale: Scale,
     ) -> Result<Self, Failure> {
         let mut client = Client::new(Listeners::of(servers[0], authority).channel().await?);
         let replication_factor = i32::try_from(servers.len())?;
-        for name in [WIDE, ORDERS, CHAT, NULLS, CHOICES, INVOICES, NEWS] {
+        for name in [WIDE, ORDERS, CHAT, NULLS, CHOICES, INVOICES, SAMPLES, NEWS] {
             let partitions = if name == WIDE { WIDE_PARTITIONS } else { 1 };
             let request = wire::CreateStreamRequest { partitions, replication_factor, ..api::stream(name) };
             client.create_stream(request).await?;
@@ -165,6 +170,7 @@ impl Site {
         }
         schemas::prepare(listeners.channel().await?, scale).await?;
         super::jetstream::prepare(&listeners, scale).await?;
+        tables::prepare(server, &listeners, scale).await?;
         create_queue(server, QUEUE, WIDE).await?;
         create_queue(server, NULLS_QUEUE, NULLS).await?;
         let all_streams = v1::DescribeSourceRequest { patterns: vec!["*".to_owned()], ..Default::default() };
@@ -173,7 +179,9 @@ impl Site {
             enforce(server).await?;
         }
         let processes = servers.iter().map(|server| server.process_id()).collect();
-        Ok(Self { listeners, login: (mode == Mode::Enforce).then_some(ADA), partition, scale, source, processes })
+        let login_if_needed = |login| (mode == Mode::Enforce).then_some(login);
+        let table_file = TableFile::find(&listeners, login_if_needed(EVE), store).await?;
+        Ok(Self { listeners, login: login_if_needed(ADA), partition, scale, source, table_file, processes })
     }
 
     /// The most resident memory that one of the servers had since the last call.

@@ -5,6 +5,7 @@ mod jetstream;
 mod links;
 mod mqtt;
 mod schemas;
+mod tables;
 mod transactions;
 
 use liftbridge_kafka_codec::messages::{api_versions, describe_configs, metadata};
@@ -122,6 +123,8 @@ pub const ROWS: &[Row] = &[
     Row::new("unread decoded messages", &[Http1, Http2, WebSocket], schemas::decoded_reads).causing(Work::WithSchemas),
     Row::new("unread decoded takes", &[Http1, Http2], schemas::decoded_takes).causing(Work::WithSchemas),
     Row::new("searches in the console", &[Http1, Http2], schemas::searches).causing(Work::WithSchemas),
+    Row::new("unread files of a table", &[Http1, Http2], tables::unread_files),
+    Row::new("unread loads of a table", &[Http1, Http2], tables::unread_loads),
 ];
 
 /// Every other connection sends one byte, with which a request can begin at each listener.

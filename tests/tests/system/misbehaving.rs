@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use liftbridge_tests::cluster::{Cluster, Member};
 use liftbridge_tests::misbehaving::{
     Crowd, LARGER_BYTES, Mode, Protocol, ROWS, Role, Row, SMALL_BYTES, Scale, Site, Tier, User, Work,
-    with_all_listeners,
+    with_all_listeners, with_store,
 };
 use liftbridge_tests::server::{Options, Server};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
@@ -114,7 +114,8 @@ fn assert_no_faults(faults: &[String]) {
 /// Runs the table against new servers.
 async fn faults_of(form: &Form, mode: Mode) -> Vec<String> {
     let folder = TempDir::new().unwrap();
-    let mut options = with_all_listeners(Options::default());
+    let store = TempDir::new().unwrap();
+    let mut options = with_store(with_all_listeners(Options::default()), store.path());
     if form.has_small_limits {
         options.config.extend(SIZE_SETTINGS.iter().map(|it| format!("{}: {}MiB", it.name, it.small_mib)));
         options.config.extend(SMALL_COUNTS.map(str::to_owned));
@@ -125,7 +126,7 @@ async fn faults_of(form: &Form, mode: Mode) -> Vec<String> {
     let authority = form.has_tls.then(|| add_certificate(&folder, &mut options));
     let cluster = Cluster::start(form.server_count, &options).await;
     let servers: Vec<&Server> = cluster.members.iter().map(Member::running).collect();
-    let site = Site::prepare(&servers, authority.as_deref(), mode, form.scale).await.unwrap();
+    let site = Site::prepare(&servers, authority.as_deref(), store.path(), mode, form.scale).await.unwrap();
     let (mut user, choice) = (User::new(&site), Choice::of_environment());
     let mut faults = visit(&mut user, SIZES).await;
     assert!(faults.is_empty(), "without misbehaving clients, {}", faults.join("\n"));

@@ -53,6 +53,16 @@ pub(super) const JETSTREAM: Paths = &[
     "docs/coming-from-jetstream.md",
     "examples/python/copy_jetstream.py",
 ];
+pub(super) const TABLES: Paths = &[
+    "crates/table",
+    "crates/broker/src/table",
+    "crates/broker/src/archive/restore",
+    "crates/gate/src/tables",
+    "crates/http/src/iceberg",
+    "crates/cli/src/commands/tables",
+    "conformance/operations/stores.py",
+    "conformance/tables/",
+];
 pub(super) const SECURITY: Paths = &[
     "crates/auth/",
     "crates/access-wire/",
@@ -167,4 +177,5 @@ pub(super) const PYTHON_SUITES: Paths = &[
     "conformance/powercut/",
     "conformance/readme/",
     "conformance/security/",
+    "conformance/tables/",
 ];

@@ -10,7 +10,7 @@ use super::paths::{
     ALL_LISTENERS, ARCHIVE, CLUSTER_TEST, DOCS, FOR_CONTRIBUTORS, FUZZ_AND_BENCHES, GO_CLIENTS, HTTP, HTTP_SUITE,
     JETSTREAM, KAFKA, KAFKA_SUITE, LIBRARIES, MANUAL, MANUAL_SUITES, MQTT, MQTT_SUITE, NETWORK, OPERATIONS,
     OPERATIONS_SUITE, PACKAGING, PLATFORMS, POWERCUT, PYTEST, PYTHON_SUITES, Paths, README_COMMANDS, RUST_TESTS,
-    SECURITY, SIMULATOR, SLOW_TESTS, STATE_MACHINES, STORAGE,
+    SECURITY, SIMULATOR, SLOW_TESTS, STATE_MACHINES, STORAGE, TABLES,
 };
 use super::step::{Lane, Step};
 use crate::conformance::{http, jetstream, kafka, manual, mqtt, operations, pytest, readme, security};
@@ -164,6 +164,17 @@ pub(super) const STAGES: &[&[Lane]] = &[
             })
             .needing(&["kcat"])
             .never_reading(UNREAD_BY_JETSTREAM),
+            Step::full("conformance-tables", &[TABLES, PYTEST], || done(pytest::run("tables")))
+                .needing(&["minio"])
+                .never_reading(&[
+                    DOCS,
+                    FOR_CONTRIBUTORS,
+                    RUST_TESTS,
+                    HTTP_SUITE,
+                    KAFKA_SUITE,
+                    MANUAL_SUITES,
+                    MQTT_SUITE,
+                ]),
         ],
     ],
     &[&[
@@ -179,9 +190,13 @@ pub(super) const STAGES: &[&[Lane]] = &[
         // Cargo waits here if `build-tests` has not ended yet. The tests of xtask read the whole repository.
         Step::quick("tests", all_tests::run).needing(&["nats-server"]).never_reading(&[]),
         // These include the fixed seeds of the simulated clusters. `cargo xtask soak` runs fresh ones.
-        Step::full("slow-tests", &[STORAGE, STATE_MACHINES, ARCHIVE, MQTT, SIMULATOR, SLOW_TESTS], all_tests::run_slow)
-            .needing(&["nats-server"])
-            .never_reading(&[FOR_CONTRIBUTORS, PYTHON_SUITES]),
+        Step::full(
+            "slow-tests",
+            &[STORAGE, STATE_MACHINES, ARCHIVE, MQTT, TABLES, SIMULATOR, SLOW_TESTS],
+            all_tests::run_slow,
+        )
+        .needing(&["nats-server"])
+        .never_reading(&[FOR_CONTRIBUTORS, PYTHON_SUITES]),
         // It accepts no refusal, and a server that waits too long for a processor or the disk loses its lease.
         Step::full("conformance-go", &[ALL_LISTENERS, GO_CLIENTS], || done(conformance::run()))
             .needing(&["nats-server"])

@@ -7,8 +7,19 @@ use super::libraries::{Installer, install, install_for_java, install_for_node, i
 use crate::workspace::{Failure, build_programs, root, run as run_command, target_directory};
 
 /// The folders of the suites.
-const SUITES: [&str; 10] =
-    ["readme", "manual", "http", "security", "mqtt", "jetstream", "operations", "kafka", "powercut", "network"];
+const SUITES: [&str; 11] = [
+    "readme",
+    "manual",
+    "http",
+    "security",
+    "mqtt",
+    "jetstream",
+    "operations",
+    "kafka",
+    "powercut",
+    "network",
+    "tables",
+];
 
 /// A kind of libraries: the file that lists them in a suite, and the folder that gets them.
 struct Libraries {

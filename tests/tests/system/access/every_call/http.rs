@@ -30,7 +30,9 @@ impl Protocol for Http {
             matched_paths(&function("admin.rs", "answer"), "/console/api/v1"),
             matched_paths(&function("admin.rs", "answer_about_queues"), "/console/api/v1"),
             matched_paths(&function("admin.rs", "answer_about_cluster"), "/console/api/v1"),
+            matched_paths(&function("admin.rs", "answer_about_tables"), "/console/api/v1"),
             matched_paths(&function("registry.rs", "route"), ""),
+            iceberg_routes(),
         ];
         lists.into_iter().flatten().collect()
     }
@@ -149,6 +151,18 @@ fn matched_paths(source: &str, prefix: &str) -> Vec<String> {
         routes.extend(methods.iter().map(|method| format!("{method} {prefix}/{path}")));
     }
     routes
+}
+
+/// The routes of the catalog's arms, such as `["v1", "namespaces", _] =>`, and the two that do not get there.
+fn iceberg_routes() -> Vec<String> {
+    let source = function("iceberg/catalog.rs", "answer");
+    let arms = patterns(&source).filter_map(|pattern| pattern.strip_prefix('[')?.strip_suffix(']'));
+    let route_of = |arm: &str| {
+        let path = arm.replace('_', "{namespace}").replace(", name", ", {name}").replace(", ", "/").replace('"', "");
+        format!("GET /iceberg/{path}")
+    };
+    let others = ["POST /iceberg/v1/oauth/tokens", "GET /iceberg/files/{object}"].map(str::to_owned);
+    arms.filter(|arm| !arm.ends_with("..")).map(route_of).chain(others).collect()
 }
 
 /// The text of a function that is not in an `impl`.

@@ -11,6 +11,7 @@ use liftbridge_proto::v1::links_client::LinksClient;
 use liftbridge_proto::v1::transactions_client::TransactionsClient;
 use liftbridge_proto::{api as wire, v1};
 use liftbridge_tests::api as requests;
+use liftbridge_tests::misbehaving::with_store;
 use liftbridge_tests::server::{Server, next_check, within};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -37,11 +38,13 @@ pub(super) struct Site {
     other_user: Client,
     first_state: Vec<String>,
     _data: TempDir,
+    _store: TempDir,
 }
 
 impl Site {
     pub(super) async fn start(pool_mib: usize) -> Self {
-        let options = enforcing()
+        let store = TempDir::new().unwrap();
+        let options = with_store(enforcing(), store.path())
             .with_config("kafka.listen: 127.0.0.1:0")
             .with_config("nats: {embedded: true, listen: \"127.0.0.1:0\"}")
             .with_config("cursors.stream.partitions: 1")
@@ -62,6 +65,7 @@ impl Site {
             root,
             server,
             _data: data,
+            _store: store,
         }
     }
 
@@ -140,6 +144,7 @@ async fn add_data(server: &Server, root: &Client, name: &str) {
     root.api().set_cursor(cursor).await.unwrap();
     let local = liftbridge_client::Client::local(&server.data).connect().await.unwrap();
     local.create_queue(name, QueueChanges::new().streams([TARGET, HIDDEN])).await.unwrap();
+    local.create_table(liftbridge_client::NewTable::of(name)).await.unwrap();
     let transactional = v1::OpenTransactionalRequest { name: name.to_owned(), timeout_ms: 0 };
     // A name that a superuser opens has no owner until its first transaction.
     TransactionsClient::new(Client::of(server, "ada").await.0).open_transactional(transactional).await.unwrap();
@@ -173,7 +178,7 @@ async fn state(server: &Server) -> Vec<String> {
         state.push(ask_as_root(server, &format!("GET {path}"), "").await.to_string());
     }
     // These answers also have rates and ages, which change by themselves.
-    for path in ["/v1/streams", "/v1/queues"] {
+    for path in ["/v1/streams", "/v1/queues", "/v1/tables"] {
         let answer = ask_as_root(server, &format!("GET {path}"), "").await;
         let rows = answer.as_object().unwrap().values().filter_map(Value::as_array).flatten();
         let names = String::from_iter(rows.map(|row| row["name"].to_string()));

@@ -1,0 +1,20 @@
+//! Scripts that read an Iceberg table.
+
+use super::FEW;
+use crate::misbehaving::requests::Sender;
+use crate::misbehaving::script::Script;
+use crate::misbehaving::tables::{LOAD_PATH, TableFile};
+
+/// A client without a login has no token either.
+pub(super) fn unread_files(sender: &Sender) -> Script {
+    let TableFile { path, token } = &sender.table_file;
+    let token = if sender.login.is_some() { token } else { "anonymous" };
+    let requests =
+        ["bytes=0-", "bytes=4-"].map(|range| sender.get(path, &[("x-amz-security-token", token), ("range", range)]));
+    Script { repeats: FEW, ..Script::new(sender.scale.connections, requests) }.deaf()
+}
+
+/// Each load signs a token, and reads the store.
+pub(super) fn unread_loads(sender: &Sender) -> Script {
+    Script::new(sender.scale.connections, [sender.get(LOAD_PATH, &[])]).in_all(sender.scale.calls).deaf()
+}

@@ -611,3 +611,28 @@ tests:
       - {series: 'liftbridge_kept_copies{job="liftbridge", instance="a"}', values: 0+0x20}
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 20m, exp_samples: []}
+
+  - name: one table waits and misses messages, and one missed some long ago
+    interval: 1m
+    input_series:
+      - {series: 'liftbridge_table_waiting{table="weather",stream="weather"}', values: 1+0x20}
+      - {series: 'liftbridge_table_missed_offsets_total{table="weather",stream="weather"}', values: 0+1x20}
+      - {series: 'liftbridge_table_waiting{table="orders",stream="orders"}', values: 0+0x20}
+      - {series: 'liftbridge_table_missed_offsets_total{table="orders",stream="orders"}', values: 7+0x20}
+    alert_rule_test:
+      - alertname: LiftbridgeTableWaits
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, table: weather}
+            exp_annotations:
+              summary: An Iceberg table waits for something, or falls behind.
+              description: "The table weather needs an operator: `liftbridge_table_waiting` is 1."
+              runbook_url: docs/alerts.md#liftbridgetablewaits
+      - alertname: LiftbridgeTableMissesMessages
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, table: weather}
+            exp_annotations:
+              summary: Messages were removed or skipped before an Iceberg table had them.
+              description: The table weather has missed 15 offsets.
+              runbook_url: docs/alerts.md#liftbridgetablemissesmessages

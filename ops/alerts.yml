@@ -271,6 +271,23 @@ groups:
           description: 'Sessions have missed {{ $value | printf "%.0f" }} offsets within 15 minutes.'
           runbook_url: docs/alerts.md#liftbridgemqttmissesmessages
 
+      - alert: LiftbridgeTableWaits
+        expr: max by (job, table) (liftbridge_table_waiting) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: An Iceberg table waits for something, or falls behind.
+          description: "The table {{ $labels.table }} needs an operator: `liftbridge_table_waiting` is {{ $value }}."
+          runbook_url: docs/alerts.md#liftbridgetablewaits
+
+      - alert: LiftbridgeTableMissesMessages
+        expr: max by (job, table) (increase(liftbridge_table_missed_offsets_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Messages were removed or skipped before an Iceberg table had them.
+          description: 'The table {{ $labels.table }} has missed {{ $value | printf "%.0f" }} offsets.'
+          runbook_url: docs/alerts.md#liftbridgetablemissesmessages
+
       - alert: LiftbridgeLinkDown
         expr: >-
           count by (job, link) (

@@ -159,6 +159,9 @@ def test_the_page_of_a_cluster_is_valid_and_right_and_has_all_that_is_read_from_
     equipped.configure(folder.settings)
     start_with_certificates(equipped)
     wait_until(lambda: equipped.metric("liftbridge_archive_troubles") == 0, "the metrics of the archive")
+    equipped.create("readings")
+    equipped.admin("tables", "create", "readings")
+    wait_until(lambda: Page(equipped).values("liftbridge_table_rows", table="readings") == [0], "the table")
 
     for server in cluster:
         make_traffic(server)

@@ -128,3 +128,14 @@ def test_a_reader_gets_a_new_token_without_loading_the_table(guarded):
     path = table.metadata_location.replace("s3:/", "/iceberg/files")
     assert status_of(guarded, path, given["config"]["s3.session-token"]) == 200
     assert httpx.get(url, **PLAIN_HTTP).status_code == 401
+
+
+def test_a_table_reports_its_quota_and_goes_on_when_that_is_raised(server):
+    publish(server, ({"n": n, "text": "x" * 200} for n in range(6000)))
+    enforce(server)
+    server.admin("quotas", "set", "user", "ops", "--fetch", "200B")
+    create(server)
+    wait_until(lambda: 0 < (described(server)["rows"] or 0) < 6000, "the first round")
+    assert "quota" in trouble(server)
+    server.admin("quotas", "set", "user", "ops", "--fetch", "100MB")
+    assert caught_up(server)["rows"] == 6000

@@ -147,6 +147,20 @@ def test_an_adopting_cluster_continues_the_table_and_any_other_begins_anew(serve
     assert "has adopted" in trouble(server)
 
 
+def test_an_adopted_table_continues_the_newest_snapshot_that_is_whole(server, new_server, folder):
+    create(server)
+    for number in (1, 2):
+        send(server, [number])
+        cluster_id = caught_up(server)["metadata_location"].split("/")[3]
+    server.admin("backup", "create", "first")
+    server.stop()
+    folder.remove(max(name for name in of_tables(folder) if name.endswith("list.avro")))
+    heir = new_server(folder, "heir")
+    heir.admin("restore", "--from", folder.url, "--cluster", cluster_id, "--backup", "first", "--yes", "--adopt")
+    assert caught_up(heir)["reused_offsets"] == 0
+    assert numbers(heir) == [1, 2]
+
+
 def test_a_table_without_its_folder_is_not_adopted_as_an_empty_one(server, new_server, folder):
     send(server, [1])
     create(server)

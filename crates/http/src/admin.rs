@@ -173,7 +173,7 @@ async fn answer_about_tables(
     let name = percent_decode_str(parts.get(1).unwrap_or(&"")).decode_utf8_lossy();
     let known = match (head.method.as_str(), parts) {
         ("GET", ["tables"]) => TABLES,
-        ("DELETE", _) => TABLE,
+        ("DELETE", ["tables", _]) => TABLE,
         _ => &[],
     };
     let parameters = Parameters::parse(head.uri.query(), known)?;

@@ -91,10 +91,13 @@ pub(crate) async fn run(
     table: Arc<Table>,
     mut backlogs: Vec<Backlog>,
 ) -> Result<Outcome, Trouble> {
-    // A stuck partition can use up the time of a round, so those come last, and take turns.
-    backlogs.sort_by_cached_key(|backlog| tenure.stuck.iter().position(|stuck| *stuck == backlog.partition));
+    tenure.stuck.arrange(&mut backlogs, |backlog| backlog.partition);
     let shared = Arc::clone(&tenure.shared);
     let reader = shared.broker.tables().reader_for(&table).await?;
+    let delay = reader.count(&[]);
+    if delay >= QUOTA_WAIT_MAX {
+        return Ok(Outcome { is_cut_short: true, delay, trouble: tenure.stuck.trouble(), has_files_to_join: false });
+    }
     let draft = tenure.draft(Arc::clone(&table)).await?;
     let state_before = draft.state.clone();
 
@@ -115,6 +118,7 @@ pub(crate) async fn run(
     drop(turn);
 
     let Round { mut draft, files, mut outcome, .. } = round;
+    outcome.trouble = tenure.stuck.trouble();
     draft.state.undecoded_rows = draft.state.undecoded_rows.saturating_add(conversion.undecoded_rows);
     draft.state.columns = conversion.converter.into_columns();
     if !files.is_empty() {
@@ -140,15 +144,12 @@ impl Round<'_> {
             {
                 let progress;
                 (conversion, progress) = self.advance(conversion, backlog).await?;
-                self.tenure.stuck.retain(|stuck| *stuck != backlog.partition);
+                self.tenure.stuck.note(backlog.partition, None);
                 match progress {
                     Progress::More => queue.push_front(backlog),
                     Progress::Done => {}
                     Progress::OtherDay(day) => other_days.entry(day).or_default().push_back(backlog),
-                    Progress::Stuck(reason) => {
-                        self.tenure.stuck.push(backlog.partition);
-                        self.outcome.trouble.get_or_insert(Trouble(reason));
-                    }
+                    Progress::Stuck(reason) => self.tenure.stuck.note(backlog.partition, Some(reason)),
                 }
             }
             conversion = self.finish_file(conversion).await?;
@@ -160,7 +161,7 @@ impl Round<'_> {
             queue = waiting;
         }
         let mut left = queue.iter().chain(other_days.values().flatten());
-        self.outcome.is_cut_short = left.any(|backlog| !self.tenure.stuck.contains(&backlog.partition));
+        self.outcome.is_cut_short = left.any(|backlog| !self.tenure.stuck.contains(backlog.partition));
         Ok(conversion)
     }
 

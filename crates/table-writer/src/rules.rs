@@ -3,4 +3,5 @@
 pub(crate) mod joining;
 pub(crate) mod lagging;
 pub(crate) mod state;
+pub(crate) mod stuck;
 pub(crate) mod sweeping;

@@ -19,15 +19,19 @@ pub(crate) struct Settled {
 }
 
 /// One sweep. It deletes nothing unless it has read every list and every manifest.
-pub(crate) async fn sweep(shared: &Shared, settled: Settled, unneeded: &mut Unneeded) -> Result<(), Trouble> {
-    let Some(metadata) = settled.table.metadata() else { return Ok(()) };
+///
+/// Returns the highest epoch in which another writer has stored an object.
+pub(crate) async fn sweep(shared: &Shared, settled: Settled, unneeded: &mut Unneeded) -> Result<u64, Trouble> {
+    let Some(metadata) = settled.table.metadata() else { return Ok(0) };
     let _turn = shared.sweep_turn(settled.table.creator.as_ref()).await;
     let objects = Objects::of(&shared.broker, settled.table)?;
     let stored = objects.all().await?;
     let needed = objects.needed_by(metadata, &stored).await?;
     let due = unneeded.note(&stored, &needed, settled.next_object, shared.uptime());
     let due = due.map_err(|Missing(object)| Trouble::of_loss(&objects.table.path_of(object), "missing"))?;
-    delete(&objects, due).await
+    delete(&objects, due).await?;
+    let own = settled.next_object;
+    Ok(stored.iter().rfind(|object| object.epoch < own.epoch || object.salt != own.salt).map_or(0, |it| it.epoch))
 }
 
 /// Deletes all objects of a deleted table.

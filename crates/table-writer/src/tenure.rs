@@ -14,6 +14,7 @@ use liftbridge_types::PartitionId;
 
 use crate::objects::{Objects, Stored};
 use crate::rules::state::TableState;
+use crate::rules::stuck::StuckPartitions;
 use crate::supervisor::Shared;
 use crate::trouble::Trouble;
 
@@ -26,8 +27,7 @@ pub(crate) struct Tenure {
     inherited: Option<Inherited>,
     /// Whether a commit has failed. It may still take effect, so this writer no longer knows the table.
     is_in_doubt: bool,
-    /// The partitions that had to wait when they were last tried, in that order.
-    pub(crate) stuck: Vec<PartitionId>,
+    pub(crate) stuck: StuckPartitions,
 }
 
 /// The first commit continues a `metadata.json` that this cluster does not know.
@@ -54,9 +54,9 @@ pub(crate) struct NewManifest {
 }
 
 impl Tenure {
-    /// Begins a new epoch. No earlier writer can commit after that.
-    pub(crate) async fn claim(shared: &Arc<Shared>, table: Arc<Table>) -> Result<Self, Trouble> {
-        let mut last_epoch = table.progress.epoch;
+    /// Begins a new epoch after `used_epoch`. No earlier writer can commit after that.
+    pub(crate) async fn claim(shared: &Arc<Shared>, table: Arc<Table>, used_epoch: u64) -> Result<Self, Trouble> {
+        let mut last_epoch = table.progress.epoch.max(used_epoch);
         let mut inherited = None;
         if table.life == TableLife::Alive {
             let objects = Objects::of(&shared.broker, Arc::clone(&table))?;
@@ -67,6 +67,7 @@ impl Tenure {
                 None => !table.restored_ends.is_empty(),
             };
             if must_look {
+                let _turn = shared.sweep_turn(table.creator.as_ref()).await;
                 let stored = objects.all().await?;
                 last_epoch = last_epoch.max(stored.last().map_or(0, |newest| newest.epoch));
                 let later = objects.newest_complete(&stored).await?.filter(|found| Some(*found) > in_place_of);
@@ -76,7 +77,7 @@ impl Tenure {
         let epoch = last_epoch.saturating_add(1);
         shared.broker.tables().write(WriteTable { id: table.id, epoch, action: WriterAction::Claim }).await?;
         let next = TableObject { epoch, number: 0, salt: rand::random(), kind: TableObjectKind::Metadata };
-        Ok(Self { shared: Arc::clone(shared), next, inherited, is_in_doubt: false, stuck: Vec::new() })
+        Ok(Self { shared: Arc::clone(shared), next, inherited, is_in_doubt: false, stuck: StuckPartitions::default() })
     }
 
     pub(crate) fn epoch(&self) -> u64 {

@@ -28,14 +28,17 @@ pub(crate) async fn step(tenure: &mut Tenure, table: Arc<Table>) -> Result<Step,
     let mut draft = tenure.draft(table).await?;
     let manifests = draft.manifests().await?;
     let days_before = draft.state.open_days.len();
-    if drop_old_days(tenure, &mut draft, &manifests).await? || join_small_files(tenure, &mut draft, &manifests).await? {
+    let has_dropped = drop_old_days(tenure, &mut draft, &manifests).await?;
+    let has_changed = if has_dropped { Ok(true) } else { join_small_files(tenure, &mut draft, &manifests).await };
+    if has_changed == Ok(true) {
         tenure.commit(draft).await?;
         return Ok(Step::Busy);
     }
+    // A join that fails must not keep snapshots from expiring, nor other days from closing.
     if draft.expire_snapshots() || draft.state.open_days.len() < days_before {
         tenure.commit(draft).await?;
     }
-    Ok(Step::Finished)
+    has_changed.map(|_| Step::Finished)
 }
 
 /// Returns whether it has added a snapshot.
@@ -58,29 +61,42 @@ async fn drop_old_days(tenure: &mut Tenure, draft: &mut Draft, manifests: &[Mani
     Ok(true)
 }
 
-/// Returns whether it has added a snapshot. It closes the days that are over and have nothing left to join.
+/// Returns whether it has added a snapshot. It closes the days that are over and have nothing left to join. A damaged
+/// file holds up only its own day.
 async fn join_small_files(tenure: &mut Tenure, draft: &mut Draft, manifests: &[ManifestFile]) -> Result<bool, Trouble> {
     let today = Day::of(tenure.shared.broker.tables().now());
-    // The newest come first, so that a damaged file holds up no later day.
+    let mut outcome = Ok(false);
     for day in draft.state.open_days.clone().into_iter().rev() {
         let day_state = if day < today { DayState::Over } else { DayState::Running };
-        for manifest in manifests.iter().filter(|manifest| manifest.day == day && manifest.live_files() > 1) {
-            let mut entries = draft.objects.live_files(manifest).await?;
-            let chosen = files_to_join(draft, &entries, day_state);
-            if chosen.is_empty() {
-                continue;
-            }
-            let joined = join(tenure, draft, &entries, &chosen).await?;
-            chosen.iter().for_each(|file| entries[file.position].status = EntryStatus::Deleted);
-            // So the files of a manifest stay in the order of their first rows.
-            entries.insert(chosen[0].position, joined);
-            let kept = manifests.iter().filter(|other| *other != manifest).cloned().collect();
-            tenure.add_snapshot(draft, Operation::Replace, kept, vec![NewManifest { day, entries }]).await?;
-            return Ok(true);
+        match join_in_day(tenure, draft, manifests, day, day_state).await {
+            Ok(true) => return Ok(true),
+            Ok(false) => draft.state.open_days.retain(|open| *open != day || day_state == DayState::Running),
+            Err(trouble) => outcome = outcome.and(Err(trouble)),
         }
-        if day_state == DayState::Over {
-            draft.state.open_days.remove(&day);
+    }
+    outcome
+}
+
+async fn join_in_day(
+    tenure: &mut Tenure,
+    draft: &mut Draft,
+    manifests: &[ManifestFile],
+    day: Day,
+    day_state: DayState,
+) -> Result<bool, Trouble> {
+    for manifest in manifests.iter().filter(|manifest| manifest.day == day && manifest.live_files() > 1) {
+        let mut entries = draft.objects.live_files(manifest).await?;
+        let chosen = files_to_join(draft, &entries, day_state);
+        if chosen.is_empty() {
+            continue;
         }
+        let joined = join(tenure, draft, &entries, &chosen).await?;
+        chosen.iter().for_each(|file| entries[file.position].status = EntryStatus::Deleted);
+        // So the files of a manifest stay in the order of their first rows.
+        entries.insert(chosen[0].position, joined);
+        let kept = manifests.iter().filter(|other| *other != manifest).cloned().collect();
+        tenure.add_snapshot(draft, Operation::Replace, kept, vec![NewManifest { day, entries }]).await?;
+        return Ok(true);
     }
     Ok(false)
 }

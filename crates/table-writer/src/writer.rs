@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::round::{self, Outcome};
-use crate::rules::lagging::LagWatch;
+use crate::rules::lagging::{LagWatch, TransactionWatch};
 use crate::rules::sweeping::Unneeded;
 use crate::supervisor::Shared;
 use crate::sweep::{Settled, remove_all, sweep};
@@ -24,6 +24,8 @@ use crate::upkeep::{self, Step};
 /// The first pause after a failure. Each further one is twice as long.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 const RETRY_PAUSE_MAX: Duration = Duration::from_mins(1);
+/// A table that waits for its quota looks again after this time, because an operator may have raised it.
+const QUOTA_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// Operators hear of a trouble once so many tries in a row have failed. A change of leaders is over by then.
 const FAILURES_TO_REPORT: u32 = 3;
 /// A writer first looks at its table's small files and objects after this part of the time between two sweeps.
@@ -43,6 +45,9 @@ struct Schedule {
 struct Exchange {
     settled: Option<Settled>,
     sweep_trouble: Option<Trouble>,
+    /// The highest epoch of other writers in the folder. A cluster that was set back to a copy of its disks has
+    /// forgotten some. Their objects would pass for the newest ones, and would never be swept.
+    used_epoch: u64,
 }
 
 struct Writer<'a> {
@@ -56,6 +61,7 @@ struct Writer<'a> {
     upkeep: Schedule,
     lag: TableLag,
     lag_watch: LagWatch,
+    transaction_watch: TransactionWatch,
     /// For a deleted table: whether its objects were removed once.
     is_emptied: bool,
 }
@@ -74,6 +80,7 @@ pub(crate) async fn write(shared: Arc<Shared>, id: TableId, changed: Arc<Notify>
         upkeep: Schedule::at(now + shared.config.sweep_interval / FIRST_SWEEP_DIVISOR),
         lag: TableLag { messages: None, complete_until: None },
         lag_watch: LagWatch::default(),
+        transaction_watch: TransactionWatch::default(),
         is_emptied: false,
     };
     let writing = async {
@@ -94,9 +101,10 @@ async fn keep_sweeping(shared: &Shared, exchange: &Mutex<Exchange>) {
         sleep(schedule.due.saturating_duration_since(Instant::now())).await;
         let settled = exchange.lock().settled.clone();
         let swept = match settled {
-            Some(settled) => sweep(shared, settled, &mut unneeded).await,
-            None => Ok(()),
+            Some(settled) => without_panic(sweep(shared, settled, &mut unneeded)).await,
+            None => Ok(0),
         };
+        let swept = swept.map(|epoch| exchange.lock().used_epoch = epoch);
         schedule.note(swept.err(), interval, interval);
         exchange.lock().sweep_trouble = schedule.lasting_trouble();
     }
@@ -133,7 +141,7 @@ impl Writer<'_> {
         }
         let sweep_interval = self.shared.config.sweep_interval;
         if table.life != TableLife::Alive {
-            let removed = self.remove().await;
+            let removed = without_panic(self.remove()).await;
             self.rounds.note(removed.err(), sweep_interval.min(RETRY_PAUSE_MAX), RETRY_PAUSE_MAX);
             self.upkeep = Schedule::at(self.rounds.due);
             return self.report().await;
@@ -158,9 +166,10 @@ impl Writer<'_> {
         let tables = self.shared.broker.tables();
         let present = || tables.with_id(self.id).ok_or_else(|| Trouble("the table is deleted".to_owned()));
         let table = present()?;
-        let tenure = match self.tenure.take().filter(|tenure| tenure.knows(&table)) {
+        let used_epoch = self.exchange.lock().used_epoch;
+        let tenure = match self.tenure.take().filter(|tenure| tenure.knows(&table) && tenure.epoch() > used_epoch) {
             Some(tenure) => tenure,
-            None => Tenure::claim(self.shared, table).await?,
+            None => Tenure::claim(self.shared, table, used_epoch).await?,
         };
         let table = present()?;
         if !tenure.knows(&table) {
@@ -189,7 +198,12 @@ impl Writer<'_> {
         }
         let silent = source.0.iter().find(|(_, log)| log.is_none());
         let silence = silent.map(|(partition, _)| Trouble(format!("partition {partition} has no leader that answers")));
-        Ok(Outcome { trouble: outcome.trouble.or(silence), ..outcome })
+        let logs = source.0.iter().filter_map(|(partition, log)| Some((*partition, log.as_ref()?)));
+        let open = logs.filter(|(_, log)| log.decided_end < log.message_end).map(|(id, log)| (id, log.decided_end));
+        let hang = self.transaction_watch.note(shared.uptime(), open, table.settings.every).map(|partition| {
+            Trouble(format!("an open transaction holds back partition {partition}: see `transactions list`"))
+        });
+        Ok(Outcome { trouble: outcome.trouble.or(silence).or(hang), ..outcome })
     }
 
     /// Commits a new table, a skip or a restore by itself. An adopted table goes on from a `metadata.json` that may not
@@ -217,7 +231,7 @@ impl Writer<'_> {
         self.shared.broker.tables().note_lag(self.id, Some(self.lag));
         self.rounds.note(trouble, every.saturating_sub(began.elapsed()), every.min(RETRY_PAUSE_MAX));
         // A partition that waits must not slow down the others.
-        let earliest = Instant::now() + delay;
+        let earliest = Instant::now() + delay.min(QUOTA_PAUSE_MAX);
         self.rounds.due = if is_cut_short { earliest } else { self.rounds.due.max(earliest) };
         if has_files_to_join && self.upkeep.trouble.is_none() {
             self.upkeep.due = Instant::now();

@@ -132,6 +132,9 @@ fn double(text: &str, is_string: bool) -> Option<Parsed> {
         mantissa.trim_matches(['-', '0', '.']).bytes().filter(u8::is_ascii_digit)
     }
     let number = text.parse().ok().filter(|number: &f64| number.is_finite() || is_string)?;
+    if text.len() <= DOUBLE_DIGITS && number.is_normal() {
+        return Some(Parsed { cell: Cell::Double(number), is_exact: true });
+    }
     let is_exact = match digits(text).count() {
         0 => true,
         ..=DOUBLE_DIGITS if number.is_normal() => true,

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use liftbridge_ingest_formats::{JsonMember, json_members, json_string};
 use liftbridge_schemas::{DataField, DataType, Decoded, RecordType};
+use smallvec::SmallVec;
 
 use crate::cell::{DECIMAL_DIGITS_MAX, has_large_integer, is_large_integer};
 use crate::description::Description;
@@ -42,6 +43,8 @@ pub(crate) struct Layout {
     samples: Vec<Option<Sample>>,
     /// The columns that have the names of their fields.
     positions: HashMap<String, usize>,
+    /// The column after the one that was found last.
+    expected: usize,
     key_column: String,
     message_type_column: String,
     times_of_day: TimesOfDay,
@@ -96,7 +99,7 @@ pub(crate) struct PlacedRow<'a> {
 /// A member of a value, and what its columns get.
 pub(crate) struct Placed<'a> {
     pub(crate) member: JsonMember<'a>,
-    pub(crate) cells: Vec<PlacedCell<'a>>,
+    pub(crate) cells: SmallVec<PlacedCell<'a>, 1>,
     /// Whether `_rest` must keep it, even if its cells fit their columns.
     pub(crate) has_rest: bool,
 }
@@ -126,6 +129,7 @@ impl Layout {
             columns,
             samples: Vec::new(),
             positions: HashMap::new(),
+            expected: 0,
             key_column: format!("{prefix}{DECODED_KEY}"),
             message_type_column: format!("{prefix}{MESSAGE_TYPE}"),
             // Spark reads no table with a column of the type `time`.
@@ -145,7 +149,7 @@ impl Layout {
 
     /// Gives a field a column of this type. Returns false if it has another one already, or cannot have any.
     pub(crate) fn choose(&mut self, name: &str, data_type: &DataType) -> bool {
-        let position = self.positions.get(name).copied().or_else(|| self.add(name, data_type));
+        let position = self.find_or_add(name, data_type);
         let Some(position) = position.filter(|at| self.columns[*at].data_type == *data_type) else { return false };
         self.samples[position] = None;
         self.chosen.insert(name.to_owned());
@@ -249,16 +253,22 @@ impl Layout {
         fields: impl FnOnce() -> Vec<DataField>,
         members: Vec<JsonMember<'a>>,
     ) -> Vec<Placed<'a>> {
+        let target = self.target;
         for JsonMember { name, json } in &members {
-            let is_new = !self.large_integers.contains(&**name) && has_large_integer(json);
+            let name = target.column_name(name);
+            let is_new = !self.large_integers.contains(&*name) && has_large_integer(json);
             if is_new && self.large_integers.len() < COLUMNS_MAX && name.len() <= NAME_BYTES_MAX {
                 self.large_integers.insert(name.to_string());
                 self.schemas.clear();
             }
         }
-        let routes = self.schemas.remove(&origin).unwrap_or_else(|| self.fit(&fields()));
+        let routes = self.schemas.remove(&origin).unwrap_or_else(|| {
+            let mut fields = fields();
+            fields.iter_mut().for_each(|field| field.name = target.column_name(&field.name).into_owned());
+            self.fit(&fields)
+        });
         let place = |member: JsonMember<'a>| {
-            let Some(own) = routes.get(&*member.name) else { return self.place_by_value(member) };
+            let Some(own) = routes.get(&*target.column_name(&member.name)) else { return self.place_by_value(member) };
             let mut has_rest = own.is_empty() && member.json != "null";
             let cells = own
                 .iter()
@@ -286,9 +296,8 @@ impl Layout {
         let Self { times_of_day, renames, target, .. } = *self;
         let rules = Rules { times_of_day, renames, target, has_large_integers: false };
         let mut evolution = Evolution::new(&mut self.columns, COLUMNS_MAX, self.taken_names.clone());
-        let is_routed = |field: &&DataField| {
-            (1..=NAME_BYTES_MAX).contains(&field.name.len()) && !self.chosen.contains(&*target.column_name(&field.name))
-        };
+        let is_routed =
+            |field: &&DataField| (1..=NAME_BYTES_MAX).contains(&field.name.len()) && !self.chosen.contains(&field.name);
         let fields = Vec::from_iter(fields.iter().filter(is_routed));
         let routes = evolution.fit(&fields, rules, |name| self.large_integers.contains(name));
         if target == Target::Iceberg && self.columns != before && has_outgrown_a_table(&self.columns, &before) {
@@ -305,7 +314,7 @@ impl Layout {
         let name = &*self.target.column_name(&member.name);
         let json = member.json;
         if self.chosen.contains(name) {
-            let cells = vec![PlacedCell { column: self.positions[name], json: json.into() }];
+            let cells = SmallVec::from_iter([PlacedCell { column: self.positions[name], json: json.into() }]);
             return Placed { member, cells, has_rest: false };
         }
         let column = match json.as_bytes().first() {
@@ -320,12 +329,12 @@ impl Layout {
         };
         // `_rest` keeps how a number in quotes was written.
         let is_converted = json.starts_with('"') && column.is_some_and(|at| is_number(&self.columns[at].data_type));
-        let cells = Vec::from_iter(column.map(|column| PlacedCell { column, json: json.into() }));
+        let cells = SmallVec::from_iter(column.map(|column| PlacedCell { column, json: json.into() }));
         Placed { member, cells, has_rest: is_converted || column.is_none() && json != "null" }
     }
 
     fn place_text(&mut self, name: &str, json: &str) -> Option<usize> {
-        let position = self.positions.get(name).copied().or_else(|| self.add(name, &DataType::Text))?;
+        let position = self.find_or_add(name, &DataType::Text)?;
         let field = &self.columns[position];
         if let Some(sample) = &mut self.samples[position] {
             sample.texts += u64::from(!json_string(json).is_some_and(|text| BLANKS.contains(&&*text)));
@@ -349,7 +358,7 @@ impl Layout {
     }
 
     fn admit(&mut self, name: &str, data_type: &DataType) -> Option<usize> {
-        let position = self.positions.get(name).copied().or_else(|| self.add(name, data_type))?;
+        let position = self.find_or_add(name, data_type)?;
         let old = &mut self.columns[position].data_type;
         let sample = &mut self.samples[position];
         sample.iter_mut().for_each(|sample| sample.others += 1);
@@ -363,6 +372,16 @@ impl Layout {
         };
         self.has_grown |= new != *old;
         *old = new;
+        Some(position)
+    }
+
+    /// Most messages have their fields in the order of the columns, and then no name needs to be hashed.
+    fn find_or_add(&mut self, name: &str, data_type: &DataType) -> Option<usize> {
+        let position = match self.columns.get(self.expected) {
+            Some(column) if column.name == name && column.source.is_none() => self.expected,
+            _ => self.positions.get(name).copied().or_else(|| self.add(name, data_type))?,
+        };
+        self.expected = position + 1;
         Some(position)
     }
 

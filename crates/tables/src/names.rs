@@ -20,7 +20,7 @@ impl Target {
         let is_illegal = |letter: char| letter == '.' || letter.is_ascii_control();
         match self {
             Self::Iceberg if field.is_empty() => "_".into(),
-            Self::Iceberg if field.contains(is_illegal) => field.replace(is_illegal, "_").into(),
+            Self::Iceberg if field.bytes().any(|byte| is_illegal(byte.into())) => field.replace(is_illegal, "_").into(),
             _ => field.into(),
         }
     }

@@ -113,7 +113,8 @@ impl TableState {
     /// can have had a message.
     pub(crate) fn skip(&mut self, partition: PartitionId, to: Offset, count: impl FnOnce(Range<Offset>) -> u64) {
         let next = self.position(partition).next();
-        if next < to {
+        // A skip to the present position forgets its leader epoch. That ends a wait for damage before it.
+        if next <= to {
             self.missed_offsets = self.missed_offsets.saturating_add(count(next..to));
             self.set(partition, Position::new(to, None));
         }

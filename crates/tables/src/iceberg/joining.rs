@@ -15,7 +15,7 @@ use super::{DataFile, FormatError};
 use crate::file::table_properties;
 
 /// Row groups become one as long as they have no more values than this together, and no more bytes without encoding.
-const GROUP_VALUES_MAX: i64 = 8_000_000;
+const GROUP_VALUES_MAX: i64 = 4_000_000;
 const GROUP_BYTES_MAX: i64 = 8 * 1024 * 1024;
 /// Values that fitted the dictionaries of two row groups may not fit one, and then take far more room. So from this
 /// size on, the remaining row groups are copied as they are.

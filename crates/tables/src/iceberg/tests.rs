@@ -102,6 +102,9 @@ fn no_column_has_a_name_that_stops_a_reader() {
     let files = rounds.add([plain(r#"{"a.b":1,"a_b":2,"n\u0000l":3,"_file":4,"__filename":5}"#)]);
     assert_eq!(rows_of(&files), [r#"a_b=1.0 n_l=3.0 _rest="{"a_b":2,"_file":4,"__filename":5}""#]);
 
+    let files = rounds.add_record(vec![field("a.b", DataType::Double)], r#"{"a.b":5.5}"#);
+    assert_eq!(rows_of(&files), ["a_b=5.5"]);
+
     let inner = vec![field("b.c", DataType::Int), field("", DataType::Int)];
     let files = rounds.add_record(vec![field("r", DataType::Record(inner))], r#"{"r":{"b.c":6,"":7}}"#);
     assert_eq!(rows_of(&files), ["r={b_c: 6, _: 7}"]);

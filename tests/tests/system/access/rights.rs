@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use liftbridge_proto::v1::admin_client::AdminClient;
 use liftbridge_tests::admin::admin_offline;
+use liftbridge_tests::misbehaving::with_store;
 use prost::Message as _;
 
 use super::*;
@@ -171,6 +172,18 @@ fn access_cases() -> Vec<Case> {
     ]
 }
 
+/// The table `t` has the stream `orders`. Its deletion comes last.
+fn table_cases() -> Vec<Case> {
+    let change = &["AlterStream stream:orders", "Subscribe stream:orders"];
+    vec![
+        ("CreateTable", message!(v1::CreateTableRequest { stream: "orders", name: "t" }), change),
+        ("DescribeTable", message!(v1::DescribeTableRequest { name: "t" }), &["Subscribe stream:orders"]),
+        ("AlterTable", message!(v1::AlterTableRequest { name: "t", take_ownership: true }), change),
+        ("SeekTable", message!(v1::SeekTableRequest { name: "t", to: "end" }), change),
+        ("DeleteTable", message!(v1::DeleteTableRequest { name: "t" }), change),
+    ]
+}
+
 fn archive_cases() -> Vec<Case> {
     let manage = &["ManageArchive cluster"];
     let stream = requests::stream("imported");
@@ -221,7 +234,7 @@ fn cases() -> Vec<(String, Vec<u8>, &'static [&'static str])> {
         ("AbortTransaction", Vec::new(), &[]),
         ("DeleteTransactionalName", Vec::new(), &[]),
     ];
-    let filtered = ["MeasureStreams", "ListAttention", "ListClients", "CheckKeys"];
+    let filtered = ["MeasureStreams", "ListAttention", "ListClients", "CheckKeys", "ListTables"];
     let services = [
         ("proto.API", [api_cases(), named("FetchMetadata")].concat()),
         ("liftbridge.v1.Admin", [admin_cases(), named("ListGroups")].concat()),
@@ -229,7 +242,7 @@ fn cases() -> Vec<(String, Vec<u8>, &'static [&'static str])> {
         ("liftbridge.v1.Batches", batches),
         ("liftbridge.v1.Producers", producers),
         ("liftbridge.v1.Transactions", transactions),
-        ("liftbridge.v1.Operations", [operations_cases(), filtered.map(named).concat()].concat()),
+        ("liftbridge.v1.Operations", [operations_cases(), table_cases(), filtered.map(named).concat()].concat()),
         ("liftbridge.v1.Archive", archive_cases()),
     ];
     let with_paths = |(service, cases): (&'static str, Vec<Case>)| {
@@ -261,7 +274,8 @@ fn every_call_has_a_case() {
 
 #[tokio::test]
 async fn each_call_passes_with_its_rights_and_is_denied_without_any_of_them() {
-    let (server, root, _data) = guarded(enforcing()).await;
+    let store = tempfile::TempDir::new().unwrap();
+    let (server, root, _data) = guarded(with_store(enforcing(), store.path())).await;
     let (ada, anonymous) = (Client::of(&server, "ada").await, Client::with(&server, "").await);
     for (path, message, rights) in cases() {
         assert_eq!(anonymous.call(&path, message.clone()).await, Code::Unauthenticated, "{path}");

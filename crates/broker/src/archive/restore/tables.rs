@@ -42,11 +42,9 @@ impl TableCalls<'_> {
         if let Some(moved) = plan.locations.iter().find(|location| location.id() == old.archive.id()) {
             table.archive = moved.clone();
         }
-        // A writer would take an empty folder for that of a new table. It waits for a store that does not answer.
-        if let Ok(objects) = self.folder_of(&table)?.objects().await
-            && old.metadata().is_some()
-            && objects.iter().all(|object| object.kind != TableObjectKind::Metadata)
-        {
+        // A writer would take an empty folder for that of a new table.
+        let objects = self.folder_of(&table)?.objects().await?;
+        if old.metadata().is_some() && objects.iter().all(|object| object.kind != TableObjectKind::Metadata) {
             return Err(TableError::Refused(format!("the store does not have its folder {}", old.location)));
         }
         match restored {
@@ -75,9 +73,16 @@ impl TableCalls<'_> {
             skips: numbered(planned.stream.pointers.iter().map(|pointer| pointer.start)).collect(),
             ..self.new_table(name, &stream).await?
         };
-        let table = self.add(table).await?;
+        let table = self.add(table).await.map_err(|error| match error {
+            TableError::Exists(_) => TableError::Refused(format!(
+                "its name is taken, and that table gets no messages of the restored stream. Make another one with \
+                 `tables create {} --as NAME`",
+                stream.name
+            )),
+            other => other,
+        })?;
         Ok(format!(
-            "the table `{}` begins anew with the restored messages. Only `--adopt` continues the old one, in {}",
+            "the table `{}` begins anew with all restored messages. Only `--adopt` continues the old one, in {}",
             table.name, old.location
         ))
     }

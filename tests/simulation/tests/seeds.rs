@@ -349,7 +349,7 @@ fn each_planted_fault_breaks_its_rule_about_jetstream() {
 #[test]
 #[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
 fn no_seed_with_a_table_breaks_a_rule() {
-    let sum = check_world("tables", 0, 4);
+    let sum = check_world("tables", 0, 5);
     for (name, least) in [
         ("table rows", 200),
         ("table snapshots: append", 100),
@@ -368,7 +368,7 @@ fn no_seed_with_a_table_breaks_a_rule() {
 fn each_planted_fault_breaks_its_rule_about_tables() {
     for (fault, expected) in [
         ("SkippedOffset", "is no row"),
-        ("RepeatedOffset", "is two rows"),
+        ("RepeatedOffset", "will be read again"),
         ("PartialRewrite", "`replace` has changed the rows"),
         ("LostManifest", "which was never stored"),
         ("ReusedName", "is written twice"),

@@ -21,6 +21,8 @@ pub(in crate::cluster) struct Committed<'a> {
     pub(in crate::cluster) values: BTreeMap<Offset, &'a [u8]>,
     /// Some replica has removed the messages before this offset.
     pub(in crate::cluster) removed_end: Offset,
+    /// From this offset on, the messages are surely of the day after midnight, which is never dropped.
+    pub(in crate::cluster) today_start: Option<Offset>,
 }
 
 /// What the rules remember of a table.
@@ -96,6 +98,10 @@ impl TableRules {
         for ((partition, position), log) in (0..).zip(&view.state.positions).zip(logs) {
             let own = || rows.range((partition, Offset::ZERO)..=(partition, Offset::MAX));
             let first_row = own().next().map_or(Offset::MAX, |((_, offset), _)| *offset);
+            let last_row = own().next_back().map(|((_, offset), _)| *offset);
+            if let Some(offset) = last_row.filter(|offset| *offset >= position.next()) {
+                return Err(format!("offset {offset} of partition {partition} is a row, and will be read again"));
+            }
             for (&offset, value) in log.values.range(..position.next()) {
                 match rows.get(&(partition, offset)) {
                     Some(row) if row.value.as_bytes() == *value => {}
@@ -103,7 +109,8 @@ impl TableRules {
                         return Err(format!("offset {offset} of partition {partition} is another row: {row:?}"));
                     }
                     // Times do not fall within a partition, so the dropped day comes first.
-                    None if self.may_have_dropped && offset < first_row => {}
+                    None if self.may_have_dropped && offset < first_row.min(log.today_start.unwrap_or(Offset::MAX)) => {
+                    }
                     None if offset < log.removed_end => removed_count += 1,
                     None => return Err(format!("offset {offset} of partition {partition} is no row")),
                 }

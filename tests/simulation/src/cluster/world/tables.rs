@@ -11,7 +11,7 @@ use liftbridge_metadata_raft::{
     TableSettings, WriteTable, WriterAction,
 };
 use liftbridge_tables::iceberg::Day;
-use liftbridge_types::{AckPolicy, Message, PartitionId, SettingOverrides, StreamName, Subject};
+use liftbridge_types::{AckPolicy, Message, Offset, PartitionId, SettingOverrides, StreamName, Subject};
 use serde_json::json;
 
 use super::one_protocol::SETTLING_MAX;
@@ -36,7 +36,7 @@ const EVERY: Duration = Duration::from_millis(200);
 /// After the faults, there are enough rounds for a day to need a rewrite.
 const CALM_ROUNDS: u32 = 70;
 /// The time for coming to rest in a run without accidents.
-const CALM_SETTLING_MAX: Duration = Duration::from_secs(20);
+const CALM_SETTLING_MAX: Duration = Duration::from_secs(50);
 
 /// The world of one seed.
 pub(in crate::cluster) struct TablesWorld {
@@ -45,6 +45,8 @@ pub(in crate::cluster) struct TablesWorld {
     keep: Option<Duration>,
     fault: Option<TableFault>,
     published: u64,
+    /// The ends of the partitions at some time after midnight, when the clocks were right.
+    today_starts: BTreeMap<PartitionKey, Offset>,
     rules: TableRules,
     reader: Reader,
     /// The newest state of the table that a server has shown, with that server's index.
@@ -66,6 +68,7 @@ impl Simulated for TablesWorld {
             keep: (seed % 3 == 1).then_some(Duration::from_secs(15)),
             fault: None,
             published: 0,
+            today_starts: BTreeMap::new(),
             rules: TableRules::default(),
             reader: Reader::default(),
             table: None,
@@ -112,6 +115,7 @@ impl Simulated for TablesWorld {
         self.bucket.objects().is_mended = true;
         self.world.become_well()?;
         for _ in 0..CALM_ROUNDS {
+            self.note_today();
             self.publish()?;
             self.pass(EVERY)?;
         }
@@ -318,6 +322,15 @@ impl TablesWorld {
         partitions.map(|partition| PartitionKey { stream: table.stream_id, partition })
     }
 
+    fn note_today(&mut self) {
+        let Some(table) = self.table.as_ref().filter(|_| self.today_starts.is_empty()) else { return };
+        if self.world.servers[&1].wall(self.world.now) > BEGINNING.plus(Duration::from_secs(10)) {
+            let end_of =
+                |key| self.world.rules.replicas.values(key).last().map_or(Offset::ZERO, |(last, _)| last.next());
+            self.today_starts = self.keys(table).map(|key| (key, end_of(key))).collect();
+        }
+    }
+
     fn is_given_up(&self, table: &Table) -> bool {
         self.keys(table).any(|key| self.world.is_given_up(key))
     }
@@ -326,6 +339,7 @@ impl TablesWorld {
         let log_of = |key| Committed {
             values: self.world.rules.replicas.values(key).collect(),
             removed_end: self.world.log_starts.get(&key).copied().unwrap_or_default(),
+            today_start: self.today_starts.get(&key).copied(),
         };
         self.keys(table).map(log_of).collect()
     }

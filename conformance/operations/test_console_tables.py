@@ -12,7 +12,11 @@ def test_a_table_is_created_changed_moved_and_deleted(page, new_server, folder):
     user = Mouse(page)
     page.goto(f"{server.url}/console/#tables")
     user.press("Create a table")
-    for label, text in {"Stream": "weather", "Time between rounds": "1h", "Fix the type of a column": "id:long"}.items():
+    for label, text in {
+        "Stream": "weather",
+        "Time between rounds": "1h",
+        "Fix the type of a column": "id:long",
+    }.items():
         user.fill(label, text)
     user.press("Create")
     user.sees_column("Summary", "Rows", ["1"])

@@ -8,8 +8,8 @@ pytest.register_assert_rewrite("server", "readers")
 # No reader may ask the machine's metadata service for credentials.
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 
-import stores  # noqa: E402
-from server import SECRET, Cluster, Server  # noqa: E402
+import stores
+from server import SECRET, Cluster, Server
 
 pytest_plugins = ["server_fixtures"]
 

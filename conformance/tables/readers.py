@@ -26,15 +26,23 @@ def duck(server: Server, credential: str | None = None) -> duckdb.DuckDBPyConnec
     for name in EXTENSIONS:
         [extension] = Path(str(files(f"duckdb_extension_{name}"))).rglob("*.duckdb_extension")
         connection.execute(f"INSTALL '{extension}'; LOAD {name}")
-    login = "CLIENT_ID '{}', CLIENT_SECRET '{}'".format(*credential.split(":")) if credential else "AUTHORIZATION_TYPE 'none'"
-    connection.execute(f"SET TimeZone = 'UTC'; ATTACH '' AS lb (TYPE iceberg, ENDPOINT '{server.url}/iceberg', {login})")
+    login = (
+        "CLIENT_ID '{}', CLIENT_SECRET '{}'".format(*credential.split(":"))
+        if credential
+        else "AUTHORIZATION_TYPE 'none'"
+    )
+    connection.execute(
+        f"SET TimeZone = 'UTC'; ATTACH '' AS lb (TYPE iceberg, ENDPOINT '{server.url}/iceberg', {login})"
+    )
     return connection
 
 
 def rows(server: Server, table: str = "weather", credential: str | None = None) -> list[dict[str, Any]]:
     """All rows in the order of their messages. Both readers must agree on them."""
     order = [("_stream_partition", "ascending"), ("_offset", "ascending"), ("_time", "ascending")]
-    by_python = pyiceberg(server, credential).load_table(f"streams.{table}").scan().to_arrow().sort_by(order).to_pylist()
+    by_python = (
+        pyiceberg(server, credential).load_table(f"streams.{table}").scan().to_arrow().sort_by(order).to_pylist()
+    )
     by_duckdb = duck(server, credential).sql(f"FROM lb.streams.{table}").to_arrow_table().sort_by(order).to_pylist()
     assert by_duckdb == by_python
     return list(by_python)

@@ -42,7 +42,9 @@ def test_spark_needs_only_its_login(spark, new_server, new_store, kind):
     create(server)
     caught_up(server)
     attach(spark, kind, server.url, ADA)
-    assert spark.sql(f"SELECT origin, avg(temp) FROM {kind}.streams.weather GROUP BY origin").collect() == [("EWR", 13.75)]
+    assert spark.sql(f"SELECT origin, avg(temp) FROM {kind}.streams.weather GROUP BY origin").collect() == [
+        ("EWR", 13.75)
+    ]
     assert len(spark.sql(f"SELECT * FROM {kind}.streams.weather WHERE _offset >= 1").collect()) == 1
 
 

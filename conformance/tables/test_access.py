@@ -38,22 +38,39 @@ def test_a_token_opens_nothing_else(guarded, folder):
     catalog = pyiceberg(guarded, ADA)
     table, other = catalog.load_table("streams.weather"), catalog.load_table("streams.other")
     token = table.config["s3.session-token"]
-    own, of_other, location = (it.replace("s3:/", "/iceberg/files") for it in (table.metadata_location, other.metadata_location, table.location()))
+    own, of_other, location = (
+        it.replace("s3:/", "/iceberg/files")
+        for it in (table.metadata_location, other.metadata_location, table.location())
+    )
     assert status_of(guarded, own, token) == 200
 
     paths = [of_other, location, f"{location}/", "/iceberg/files/liftbridge", "/iceberg/files/liftbridge?list-type=2"]
     for name in folder.names():
         if table.location().rsplit("/", 1)[1] not in name:
-            paths += [f"/iceberg/files/liftbridge/{name}", f"{location}/../../../{name}", f"{location}/data/../../../../{name}"]
-            paths += [f"{location}/data/{('../../../../' + name).replace('/', '%2F')}", f"{location}/%2e%2e/%2e%2e/%2e%2e/{name}"]
+            paths += [
+                f"/iceberg/files/liftbridge/{name}",
+                f"{location}/../../../{name}",
+                f"{location}/data/../../../../{name}",
+            ]
+            paths += [
+                f"{location}/data/{('../../../../' + name).replace('/', '%2F')}",
+                f"{location}/%2e%2e/%2e%2e/%2e%2e/{name}",
+            ]
     assert any("/catalogue/" in path for path in paths)
     assert {status_of(guarded, path, token) for path in paths} == {403}
     assert {status_of(guarded, own, token, method) for method in ("PUT", "DELETE", "POST")} == {403}
 
     login = httpx.post(f"{guarded.url}/v1/auth/token", auth=("ada", "ada-secret"), **PLAIN_HTTP).json()["token"]
     assert {status_of(guarded, own, wrong) for wrong in (login, "anonymous", "", token[:-2], ADA)} == {403}
-    for path in ("/v1/streams/weather/messages", "/v1/tables", "/iceberg/v1/namespaces/streams/tables/weather", "/subjects"):
-        assert httpx.get(guarded.url + path, headers={"Authorization": f"Bearer {token}"}, **PLAIN_HTTP).status_code == 401
+    for path in (
+        "/v1/streams/weather/messages",
+        "/v1/tables",
+        "/iceberg/v1/namespaces/streams/tables/weather",
+        "/subjects",
+    ):
+        assert (
+            httpx.get(guarded.url + path, headers={"Authorization": f"Bearer {token}"}, **PLAIN_HTTP).status_code == 401
+        )
 
 
 def test_a_revoked_user_is_refused_at_once_and_a_token_outlasts_a_restart(guarded):
@@ -92,7 +109,9 @@ def test_a_table_waits_for_the_rights_of_its_owner(guarded):
 
 
 def test_a_table_waits_for_a_schema_that_its_owner_may_not_read(guarded):
-    (guarded.directory / "schema").write_text('{"type": "record", "name": "R", "fields": [{"name": "n", "type": "int"}]}')
+    (guarded.directory / "schema").write_text(
+        '{"type": "record", "name": "R", "fields": [{"name": "n", "type": "int"}]}'
+    )
     guarded.admin("schemas", "put", "hidden-value", guarded.directory / "schema", "--type", "avro")
     guarded.admin("acl", "add", "ada", "--allow", "AlterStream", "--stream", "weather")
     ada, ops = ({"auth": (name, f"{name}-secret"), **PLAIN_HTTP} for name in ("ada", "ops"))
@@ -107,7 +126,10 @@ def test_a_table_waits_for_a_schema_that_its_owner_may_not_read(guarded):
 
 
 def test_another_users_subject_with_the_same_schema_stops_no_table(guarded):
-    old, new = ({"type": "record", "name": "R", "fields": fields} for fields in ([], [{"name": "n", "type": "int", "default": 0}]))
+    old, new = (
+        {"type": "record", "name": "R", "fields": fields}
+        for fields in ([], [{"name": "n", "type": "int", "default": 0}])
+    )
     for subject, schema in [("weather-value", new), ("hidden-value", old), ("hidden-value", new)]:
         (guarded.directory / "schema").write_text(json.dumps(schema))
         guarded.admin("schemas", "put", subject, guarded.directory / "schema", "--type", "avro")

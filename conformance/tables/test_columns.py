@@ -21,7 +21,9 @@ def halves():
         readings = [row for row in csv.DictReader(file) if row["temp"] != "NA"]
     middle = len(readings) // 2
     first = [{"origin": it["origin"], "level": int(float(it["temp"]))} for it in readings[:middle]]
-    second = [{"origin": it["origin"], "level": float(it["temp"]), "humid": float(it["humid"])} for it in readings[middle:]]
+    second = [
+        {"origin": it["origin"], "level": float(it["temp"]), "humid": float(it["humid"])} for it in readings[middle:]
+    ]
     return first, second
 
 
@@ -32,10 +34,14 @@ def by_mqtt(server, readings, _half):
 
 def by_line_protocol(server, readings, _half):
     def line(reading):
-        fields = (f"{name}={value}{'i' * isinstance(value, int)}" for name, value in reading.items() if name != "origin")
+        fields = (
+            f"{name}={value}{'i' * isinstance(value, int)}" for name, value in reading.items() if name != "origin"
+        )
         return f"weather,origin={reading['origin']} {','.join(fields)} 1465839830"
 
-    post(server, "/v1/streams/weather/publish/lineprotocol", "\n".join(map(line, readings)), "text/plain", precision="s")
+    post(
+        server, "/v1/streams/weather/publish/lineprotocol", "\n".join(map(line, readings)), "text/plain", precision="s"
+    )
 
 
 def by_schema(versions, kind):
@@ -47,14 +53,20 @@ def by_schema(versions, kind):
     return send
 
 
-AVRO = [record(("origin", "string"), ("level", "long")), record(("origin", "string"), ("level", "double"), ("humid", "double"))]
+AVRO = [
+    record(("origin", "string"), ("level", "long")),
+    record(("origin", "string"), ("level", "double"), ("humid", "double")),
+]
 PROTOBUF = [
     'syntax = "proto3"; message Reading { string origin = 1; int64 level = 2; }',
     'syntax = "proto3"; message Reading { string origin = 1; double level = 2; double humid = 3; }',
 ]
 JSON_SCHEMA = [
     {"type": "object", "properties": {"origin": {"type": "string"}, "level": {"type": "integer"}}},
-    {"type": "object", "properties": {"origin": {"type": "string"}, "level": {"type": "number"}, "humid": {"type": "number"}}},
+    {
+        "type": "object",
+        "properties": {"origin": {"type": "string"}, "level": {"type": "number"}, "humid": {"type": "number"}},
+    },
 ]
 WAYS = {
     "mqtt": by_mqtt,
@@ -120,7 +132,11 @@ TYPES = {
     "instant": (logical("long", "timestamp-micros"), "2026-12-24T10:00:00Z", datetime(2026, 12, 24, 10, tzinfo=UTC)),
     "local": (logical("long", "local-timestamp-micros"), "2026-12-24T10:00:00", datetime(2026, 12, 24, 10)),
     "items": ({"type": "array", "items": ["null", "long"]}, [1, None], [1, None]),
-    "labels": ({"type": "map", "values": {"type": "array", "items": "int"}}, {"a": [1], "b": []}, [("a", [1]), ("b", [])]),
+    "labels": (
+        {"type": "map", "values": {"type": "array", "items": "int"}},
+        {"a": [1], "b": []},
+        [("a", [1]), ("b", [])],
+    ),
     "inner": (record(("cents", decimal(4)), name="Inner"), {"cents": "1.50"}, {"cents": Decimal("1.50")}),
 }
 
@@ -138,7 +154,9 @@ def test_each_type_has_equal_values_in_both_readers_also_after_a_rewrite(server)
     expected = {name: read for name, (*_, read) in TYPES.items()} | {"nested": [{"cents": Decimal("2.25")}]}
     assert [own_fields(row) for row in rows(server)] == [expected, {"nested": []}]
 
-    register(server, "weather-value", record(("later", "int"), ("nested", {"type": "array", "items": TYPES["inner"][0]})))
+    register(
+        server, "weather-value", record(("later", "int"), ("nested", {"type": "array", "items": TYPES["inner"][0]}))
+    )
     publish(server, [{"later": 1, "nested": []}], schema_version="2")
     wait_until(lambda: (it := caught_up(server))["rows"] == 3 and it["files"] == 2, "the rewrite")
     assert [own_fields(row) for row in rows(server)] == [expected, {"nested": []}, {"later": 1, "nested": []}]
@@ -150,10 +168,14 @@ def test_promoted_columns_keep_their_values_and_filters_agree_with_scans(server)
     for number, (whole, fraction, exact) in enumerate(kinds):
         inner = record(("n", whole), name="Inner")
         day = logical("int", "date")
-        register(server, "weather-value", record(("n", whole), ("x", fraction), ("d", exact), ("inner", inner), ("day", day)))
+        register(
+            server, "weather-value", record(("n", whole), ("x", fraction), ("d", exact), ("inner", inner), ("day", day))
+        )
         server.admin("streams", "alter", "weather", "--schema-check", "full")
         values = [10 * number - 5, 10 * number]
-        readings = [{"n": n, "x": n + 0.5, "d": f"{n}.25", "inner": {"n": n}, "day": f"{1970 + n}-01-01"} for n in values]
+        readings = [
+            {"n": n, "x": n + 0.5, "d": f"{n}.25", "inner": {"n": n}, "day": f"{1970 + n}-01-01"} for n in values
+        ]
         publish(server, readings, schema_version=str(number + 1))
         columns = caught_up(server)["columns"]
 
@@ -170,13 +192,18 @@ def test_promoted_columns_keep_their_values_and_filters_agree_with_scans(server)
             for sign, holds in {"<=": bound.__ge__, ">=": bound.__le__, "=": bound.__eq__}.items():
                 condition, count = f"{column} {sign} {text}", sum(holds(row[column]) for row in found)
                 assert table.scan(row_filter=condition).to_arrow().num_rows == count, condition
-                assert database.sql(f"SELECT count(n) FROM lb.streams.weather WHERE {condition}").fetchall() == [(count,)]
+                assert database.sql(f"SELECT count(n) FROM lb.streams.weather WHERE {condition}").fetchall() == [
+                    (count,)
+                ]
     assert len(table.scan(row_filter="_offset >= 4").plan_files()) == 1
 
 
 def test_no_message_is_left_out_whatever_it_contains(server):
     create(server, "weather", "--column", "id:long", "--column", "at:timestamptz")
-    publish(server, [{"id": 1, "at": "2026-12-24T10:00:00Z", "temp": 24, "serial": 2**60 + 1, "_file": "a", "_partition": 2}])
+    publish(
+        server,
+        [{"id": 1, "at": "2026-12-24T10:00:00Z", "temp": 24, "serial": 2**60 + 1, "_file": "a", "_partition": 2}],
+    )
     caught_up(server)
     publish(server, [{"id": 1.5, "at": "soon", "temp": "hot", "serial": 0.5, "TEMP": 1}])
     for raw in (b"no JSON", b"\xff\xfe", b"\x00\x00\x00\x00\x63\x02"):

@@ -86,7 +86,9 @@ def test_kills_transactions_and_a_failing_store(new_cluster, new_store, full, re
     found = Counter((row["transaction"], row["part"]) for row in rows(cluster.c))
     assert found == Counter((row["transaction"], row["part"]) for row in cluster.a.rows())
     assert set(found.values()) == {1}
-    assert all(((number, part) in found) == is_committed for number, is_committed in outcomes.items() for part in range(6))
+    assert all(
+        ((number, part) in found) == is_committed for number, is_committed in outcomes.items() for part in range(6)
+    )
     assert len(writers) > 1 and len(found) > 100
     record_property("rows", len(found))
 

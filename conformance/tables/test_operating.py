@@ -141,7 +141,10 @@ def test_an_adopting_cluster_continues_the_table_and_any_other_begins_anew(serve
     assert b"goes on" in heir.admin(*source, "--adopt")
     send(heir, [30])
     adopted = caught_up(heir)
-    assert (adopted["reused_offsets"], adopted["metadata_location"].rsplit("/", 1)[0]) == (2, location.rsplit("/", 1)[0])
+    assert (adopted["reused_offsets"], adopted["metadata_location"].rsplit("/", 1)[0]) == (
+        2,
+        location.rsplit("/", 1)[0],
+    )
     assert numbers(heir) == [0, 1, 2, 3, 30, 4]
     send(server, [5])
     assert "has adopted" in trouble(server)

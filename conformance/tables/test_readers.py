@@ -48,7 +48,9 @@ def test_an_engine_with_its_own_keys_needs_no_cluster(new_server, new_store):
 
     assert location.endswith(max(name for name in store.names() if name.endswith(".metadata.json")))
     keys = {"s3.access-key-id": stores.KEY_ID, "s3.secret-access-key": stores.SECRET, "s3.region": "us-east-1"}
-    table = StaticTable.from_metadata(location, keys | {"s3.endpoint": store.settings["storage.tiered.remote.endpoint"]})
+    table = StaticTable.from_metadata(
+        location, keys | {"s3.endpoint": store.settings["storage.tiered.remote.endpoint"]}
+    )
     assert table.scan().to_arrow()["temp"].to_pylist() == [24, 3.5, 1]
 
 
@@ -71,7 +73,7 @@ def test_an_empty_table_an_older_snapshot_and_the_lines_of_describe(server):
     assert len(database.execute(f"DETACH lb; {attach} {select}").fetchall()) == 2
     *connect, scan = (line.strip() for line in lines[lines.index("PyIceberg:") + 1 :][:3])
     names = {}
-    exec("\n".join(connect), names)
+    exec("\n".join(connect), names)  # noqa: S102
     assert eval(scan, names).num_rows == 2
 
 
@@ -82,7 +84,9 @@ def test_the_catalog_changes_nothing(server):
     with pytest.raises(NotImplementedError, match="does not support"):
         catalog.drop_table("streams.weather")
     for method in ("POST", "DELETE"):
-        answer = httpx.request(method, f"{server.url}/iceberg/v1/namespaces/streams/tables/weather", json={}, **PLAIN_HTTP)
+        answer = httpx.request(
+            method, f"{server.url}/iceberg/v1/namespaces/streams/tables/weather", json={}, **PLAIN_HTTP
+        )
         assert (answer.status_code, answer.json()["error"]["type"]) == (403, "ForbiddenException")
     with pytest.raises(NoSuchTableError):
         catalog.load_table("streams.other")
@@ -125,14 +129,20 @@ def test_a_file_is_served_in_ranges(server):
 
 
 def test_the_query_of_the_readme_works_with_the_demo(server):
-    [query] = re.findall(r"^```sql\n(.*?)^```$", (SAMPLE.parents[2] / "README.md").read_text(), re.MULTILINE | re.DOTALL)
-    with subprocess.Popen([server.programs / "liftbridge", "demo", "--free-ports"], stdout=subprocess.PIPE, text=True) as demo:
+    [query] = re.findall(
+        r"^```sql\n(.*?)^```$", (SAMPLE.parents[2] / "README.md").read_text(), re.MULTILINE | re.DOTALL
+    )
+    with subprocess.Popen(
+        [server.programs / "liftbridge", "demo", "--free-ports"], stdout=subprocess.PIPE, text=True
+    ) as demo:
         try:
             url = next(line.split()[1] for line in demo.stdout if line.startswith("Console"))
             database = duck(SimpleNamespace(url=url, directory=server.directory))
             attach, select = query.replace("http://localhost:9293", url).splitlines()
             database.execute(f"DETACH lb; {attach}")
-            wait_until(lambda: database.sql("SELECT count(*) FROM lb.streams.weather").fetchall() == [(855,)], "the sample")
+            wait_until(
+                lambda: database.sql("SELECT count(*) FROM lb.streams.weather").fetchall() == [(855,)], "the sample"
+            )
             assert sorted(origin for origin, _ in database.sql(select).fetchall()) == ["EWR", "JFK", "LGA"]
         finally:
             demo.terminate()

@@ -21,10 +21,10 @@ from pathlib import Path
 sys.path += [str(Path(__file__).parents[1] / folder) for folder in ("common", "operations")]
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 
-import stores  # noqa: E402
-from confluent_kafka import Producer  # noqa: E402
-from readers import SAMPLE, described, duck, post  # noqa: E402
-from server import MIB, Server  # noqa: E402
+import stores
+from confluent_kafka import Producer
+from readers import SAMPLE, described, duck, post
+from server import MIB, Server
 
 ROWS_IN_A_BODY = 50_000
 PUBLISHING_SECONDS = 15
@@ -34,15 +34,18 @@ import sys, time
 from pyspark.sql import SparkSession, functions
 kafka, folder, fields = sys.argv[1:]
 settings = {"": "org.apache.iceberg.spark.SparkCatalog", ".type": "hadoop", ".warehouse": folder}
-builder = SparkSession.builder.master("local[1]").config("spark.ui.enabled", "false").config("spark.sql.shuffle.partitions", 1)
+builder = SparkSession.builder.master("local[1]").config("spark.ui.enabled", "false")
+builder = builder.config("spark.sql.shuffle.partitions", 1)
 spark = builder.config(map={f"spark.sql.catalog.own{key}": value for key, value in settings.items()}).getOrCreate()
 messages = spark.readStream.format("kafka").options(subscribe="weather", startingOffsets="earliest")
 messages = messages.option("kafka.bootstrap.servers", kafka).load()
 value = functions.from_json(functions.col("value").cast("string"), fields).alias("value")
 rows = messages.select("partition", "offset", "timestamp", "key", value).select("*", "value.*").drop("value")
-spark.createDataFrame([], rows.schema).writeTo("own.weather").partitionedBy(functions.partitioning.days("timestamp")).create()
+empty = spark.createDataFrame([], rows.schema)
+empty.writeTo("own.weather").partitionedBy(functions.partitioning.days("timestamp")).create()
 start = time.monotonic()
-writer = rows.writeStream.format("iceberg").options(checkpointLocation=f"{folder}/checkpoint", **{"fanout-enabled": "true"})
+writer = rows.writeStream.format("iceberg").option("checkpointLocation", f"{folder}/checkpoint")
+writer = writer.option("fanout-enabled", "true")
 writer.trigger(availableNow=True).toTable("own.weather").awaitTermination()
 seconds = time.monotonic() - start
 status = open(f"/proc/{spark._jvm.java.lang.ProcessHandle.current().pid()}/status").read()
@@ -94,7 +97,9 @@ def converting(server: Server, count: int) -> None:
     pin(server, "0")
     ours = seconds_of(lambda: make_table(server, count))
     our_bytes = server.memory_peak()
-    fields = ", ".join(f"{name} {'string' if isinstance(value, str) else 'double'}" for name, value in readings()[0].items())
+    fields = ", ".join(
+        f"{name} {'string' if isinstance(value, str) else 'double'}" for name, value in readings()[0].items()
+    )
     jars = ":".join(str(jar) for jar in Path(os.environ["SPARK_JARS"]).resolve().glob("*.jar"))
     variables = {"PYSPARK_SUBMIT_ARGS": f"--driver-class-path {jars} pyspark-shell", "SPARK_LOCAL_IP": "127.0.0.1"}
     with tempfile.TemporaryDirectory() as folder:
@@ -103,7 +108,9 @@ def converting(server: Server, count: int) -> None:
         seconds, kib, rows = subprocess.check_output(command, env=os.environ | variables, cwd=folder).split()[-3:]
     assert int(rows) == count
     pin(server, "0,1")
-    print(f"converting: {ours:.1f} s and {our_bytes // MIB} MiB; Spark {float(seconds):.1f} s and {int(kib) // 1024} MiB")
+    print(
+        f"converting: {ours:.1f} s and {our_bytes // MIB} MiB; Spark {float(seconds):.1f} s and {int(kib) // 1024} MiB"
+    )
 
 
 def scanning(server: Server, count: int) -> None:

@@ -121,7 +121,7 @@ pub(crate) async fn answer(
             let request = read(api, head, body).await?;
             json_answer(StatusCode::OK, group_changes::move_group(caller, &name, parameters, request).await?)
         }
-        (_, ["tables", ..]) => Box::pin(answer_about_tables(api, caller, head, &parts, body)).await?,
+        _ if parts.first() == Some(&"tables") => Box::pin(answer_about_tables(api, caller, head, &parts, body)).await?,
         _ => Box::pin(answer_about_queues(api, caller, head, &parts, body)).await?,
     })
 }

@@ -1,5 +1,5 @@
 //! Keeps Iceberg tables up to date with their streams. Each server runs one *writer* for each table that the broker
-//! gives it. `liftbridge-tables` has the formats, and `docs/internals/tables.md` the reasons.
+//! gives it. `liftbridge-tables` has the formats, and `docs/internals/iceberg.md` the reasons.
 //!
 //! | module | job |
 //! |---|---|
@@ -21,6 +21,7 @@ mod converting;
 mod objects;
 mod round;
 mod rules;
+mod shared;
 mod supervisor;
 mod sweep;
 mod tenure;
@@ -29,4 +30,5 @@ mod upkeep;
 mod writer;
 
 pub use rules::state::{Position, TableState};
-pub use supervisor::{TableWriters, WriterConfig};
+pub use shared::WriterConfig;
+pub use supervisor::TableWriters;

@@ -7,7 +7,7 @@ use liftbridge_metadata_raft::{Table, TableObject, TableObjectKind};
 
 use crate::objects::{Objects, REQUESTS_AT_ONCE};
 use crate::rules::sweeping::{Missing, Unneeded};
-use crate::supervisor::Shared;
+use crate::shared::Shared;
 use crate::trouble::Trouble;
 
 /// A table at a moment when its writer knew it, and was not changing it. What was unneeded then stays so. A sweep can

@@ -15,7 +15,7 @@ use liftbridge_types::PartitionId;
 use crate::objects::{Objects, Stored};
 use crate::rules::state::TableState;
 use crate::rules::stuck::StuckPartitions;
-use crate::supervisor::Shared;
+use crate::shared::Shared;
 use crate::trouble::Trouble;
 
 /// The right to write a table, until another writer claims it.

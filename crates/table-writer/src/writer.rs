@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::round::{self, Outcome};
 use crate::rules::lagging::{LagWatch, TransactionWatch};
 use crate::rules::sweeping::Unneeded;
-use crate::supervisor::Shared;
+use crate::shared::Shared;
 use crate::sweep::{Settled, remove_all, sweep};
 use crate::tenure::Tenure;
 use crate::trouble::Trouble;

@@ -6,7 +6,7 @@
 //!                    snapshot)         one day)
 //! ```
 //!
-//! The readers of these formats know only what the writers here produce. `docs/internals/tables.md` has the details.
+//! The readers of these formats know only what the writers here produce. `docs/internals/iceberg.md` has the details.
 
 mod avro;
 mod converter;

@@ -14,6 +14,7 @@ import { stream } from "./stream.js";
 import { streams } from "./streams.js";
 import { icebergTable, tables } from "./tables.js";
 
+/** @type {Map<string, (visit: Visit) => any>} */
 const PAGES = new Map([
   ...Object.entries({ overview, streams, groups, tables, clients, schemas, cluster, access, publish }),
   ...Object.entries({ stream, group, queue, table: icebergTable, schema }),

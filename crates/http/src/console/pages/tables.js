@@ -76,6 +76,7 @@ function fields(values) {
   const inputs = Object.entries(FIELDS).map(([name, [label, placeholder]]) =>
     field(label, name, { placeholder, value: values[name], required: name in values }),
   );
+  /** @type {[string, string][]} */
   const encrypted = [
     ["false", "Make no table of it"],
     ["true", "Allow files without encryption"],

@@ -70,8 +70,9 @@ async fn each_message_is_processed_and_no_ack_is_forgotten_although_servers_and_
     run(cluster.members[1].running(), "queues create billing --streams orders --tries 1000 --retry 10ms").await;
     let addresses = cluster.members.iter().map(|member| member.running().grpc.to_string());
     // A publish has to outlast a failover. Beside 100 workers on a busy machine, that can take more than the default.
-    let client =
-        Client::builder(Vec::from_iter(addresses)).ack_timeout(Duration::from_mins(1)).connect().await.unwrap();
+    let patience = Duration::from_mins(1);
+    let builder = Client::builder(Vec::from_iter(addresses)).ack_timeout(patience).request_timeout(patience);
+    let client = builder.connect().await.unwrap();
     let flags = || Vec::from_iter((0..count).map(|_| AtomicBool::new(false)));
     let (acked_again, job_count) = Default::default();
     let tally = Arc::new(Tally { is_acked: flags(), is_processed: flags(), acked_again, job_count });

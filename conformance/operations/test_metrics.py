@@ -159,9 +159,6 @@ def test_the_page_of_a_cluster_is_valid_and_right_and_has_all_that_is_read_from_
     equipped.configure(folder.settings)
     start_with_certificates(equipped)
     wait_until(lambda: equipped.metric("liftbridge_archive_troubles") == 0, "the metrics of the archive")
-    equipped.create("readings")
-    equipped.admin("tables", "create", "readings")
-    wait_until(lambda: Page(equipped).values("liftbridge_table_rows", table="readings") == [0], "the table")
 
     for server in cluster:
         make_traffic(server)
@@ -180,12 +177,14 @@ def test_the_page_of_a_cluster_is_valid_and_right_and_has_all_that_is_read_from_
     assert sorted(page.values("liftbridge_controller")) == [0, 0, 1]
     assert [objections(server) for server in cluster] == [(3, UNCONVENTIONAL)] * 3
     assert objections(equipped)[1] <= UNCONVENTIONAL
-    mirror = new_server("mirror")
+    mirror = new_server("mirror", folder.settings)
     mirror.start()
     mirror.admin("links", "add", "eu", "--servers", cluster.a.grpc)
     mirror.admin("links", "mirror", "eu", "weather")
     wait_until(lambda: Page(mirror).values("liftbridge_link_up", stream="weather") == [1], "the mirror")
     wait_until(lambda: Page(mirror).values("liftbridge_link_failover_ready", kind="switch") == [0], "the check")
+    mirror.admin("tables", "create", "weather", "--every", "5s")
+    wait_until(lambda: Page(mirror).values("liftbridge_table_rows", table="weather") == [9], "the table")
     lossy = start_with_lost_message(new_server)
     # Only a server that works for a queue shows whether its copies are stuck.
     cluster.a.admin("queues", "work", "jobs", "--count", "1", "--exec", "cat")

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::Verdict;
 use crate::cluster::bucket::Objects;
+use crate::cluster::server::BEGINNING;
 use crate::cluster::tables::{FileRow, SnapshotView, TableView};
 
 /// The most small files of one day with the same columns, once the writer has had its time.
@@ -97,7 +98,9 @@ impl TableRules {
         let mut removed_count = 0;
         for ((partition, position), log) in (0..).zip(&view.state.positions).zip(logs) {
             let own = || rows.range((partition, Offset::ZERO)..=(partition, Offset::MAX));
-            let first_row = own().next().map_or(Offset::MAX, |((_, offset), _)| *offset);
+            // A round passes over the messages of a day that is due, before that day's rows are dropped.
+            let mut of_today = own().filter(|(_, row)| day_of(row) >= Day::of(BEGINNING));
+            let first_row = of_today.next().map_or(Offset::MAX, |((_, offset), _)| *offset);
             let last_row = own().next_back().map(|((_, offset), _)| *offset);
             if let Some(offset) = last_row.filter(|offset| *offset >= position.next()) {
                 return Err(format!("offset {offset} of partition {partition} is a row, and will be read again"));

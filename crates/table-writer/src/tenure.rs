@@ -10,7 +10,6 @@ use liftbridge_tables::iceberg::{
     DataFile, Day, EntryStatus, ManifestEntry, ManifestFile, Operation, SnapshotId, TableMetadata, Totals,
     encode_manifest, encode_manifest_list,
 };
-use liftbridge_types::PartitionId;
 
 use crate::objects::{Objects, Stored};
 use crate::rules::state::TableState;
@@ -116,11 +115,10 @@ impl Tenure {
             }
         };
         if !table.restored_ends.is_empty() {
-            state.follow_restore(&table.restored_ends);
+            state.follow_restore(|partition| table.restored_ends.get(&partition).copied().unwrap_or_default());
         } else if inherited.is_some() {
             // From the offsets that the cluster knows on, its logs may have other messages than the table has read.
-            let partitions = (0..).map_while(PartitionId::from_wire).take(state.positions.len());
-            state.follow_restore(&partitions.map(|partition| (partition, table.next_offset(partition))).collect());
+            state.follow_restore(|partition| table.next_offset(partition));
         }
         for (&partition, &to) in &table.skips {
             state.skip(partition, to, |skipped| tables.count_of(&table, partition, skipped));

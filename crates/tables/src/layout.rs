@@ -147,13 +147,12 @@ impl Layout {
         layout
     }
 
-    /// Gives a field a column of this type. Returns false if it has another one already, or cannot have any.
-    pub(crate) fn choose(&mut self, name: &str, data_type: &DataType) -> bool {
+    /// Gives a field a column of this type. Nothing happens if it has another one already, or cannot have any.
+    pub(crate) fn choose(&mut self, name: &str, data_type: &DataType) {
         let position = self.find_or_add(name, data_type);
-        let Some(position) = position.filter(|at| self.columns[*at].data_type == *data_type) else { return false };
+        let Some(position) = position.filter(|at| self.columns[*at].data_type == *data_type) else { return };
         self.samples[position] = None;
         self.chosen.insert(name.to_owned());
-        true
     }
 
     fn index_new_columns(&mut self) {

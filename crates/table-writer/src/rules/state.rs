@@ -103,9 +103,9 @@ impl TableState {
     }
 
     /// Goes on in a restored stream whose partitions have these ends. Its leader epochs mean nothing there.
-    pub(crate) fn follow_restore(&mut self, ends: &BTreeMap<PartitionId, Offset>) {
-        for partition in Vec::from_iter((0..).map_while(PartitionId::from_wire).take(self.positions.len())) {
-            self.go_back(partition, ends.get(&partition).copied().unwrap_or_default(), None);
+    pub(crate) fn follow_restore(&mut self, end_of: impl Fn(PartitionId) -> Offset) {
+        for partition in (0..).map_while(PartitionId::from_wire).take(self.positions.len()) {
+            self.go_back(partition, end_of(partition), None);
         }
     }
 
@@ -132,7 +132,8 @@ mod tests {
     #[test]
     fn a_restore_goes_back_only_where_the_log_is_shorter() {
         let mut state = TableState::new(&offsets(&[10, 20, 5]));
-        state.follow_restore(&offsets(&[15, 12]));
+        let ends = offsets(&[15, 12]);
+        state.follow_restore(|partition| ends.get(&partition).copied().unwrap_or_default());
         assert_eq!(state.positions, TableState::new(&offsets(&[10, 12, 0])).positions);
         assert_eq!((state.reused_offsets, state.missed_offsets), (13, 0));
     }

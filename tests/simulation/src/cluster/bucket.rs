@@ -113,7 +113,8 @@ impl Store for Bucket {
     fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, Bytes> {
         self.request(Operation::Get, move |objects| {
             objects.sabotaged(name, |saboteur, _| saboteur.get(name)).unwrap_or(Some(()))?;
-            let (object, range) = (objects.stored.get(name)?, range.unwrap_or(0..u64::MAX));
+            let object = objects.stored.get(name)?;
+            let range = range.unwrap_or(0..u64::MAX);
             let within = |position| usize::try_from(position).unwrap_or(usize::MAX).min(object.len());
             Some(object.slice(within(range.start)..within(range.end)))
         })

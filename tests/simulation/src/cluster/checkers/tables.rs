@@ -15,6 +15,8 @@ use crate::cluster::tables::{FileRow, SnapshotView, TableView};
 
 /// The most small files of one day with the same columns, once the writer has had its time.
 const SMALL_FILES_MAX: usize = 24;
+/// The clocks of this world begin a few seconds before this time. No run lasts until the next day is due to be dropped.
+const MIDNIGHT: Timestamp = BEGINNING;
 
 /// What the log of one partition has had.
 #[derive(Debug, Default)]
@@ -22,8 +24,7 @@ pub(in crate::cluster) struct Committed<'a> {
     pub(in crate::cluster) values: BTreeMap<Offset, &'a [u8]>,
     /// Some replica has removed the messages before this offset.
     pub(in crate::cluster) removed_end: Offset,
-    /// From this offset on, the messages are surely of the day after midnight, which is never dropped.
-    pub(in crate::cluster) today_start: Option<Offset>,
+    pub(in crate::cluster) times: BTreeMap<Offset, Timestamp>,
 }
 
 /// What the rules remember of a table.
@@ -36,7 +37,7 @@ pub(in crate::cluster) struct TableRules {
     fields: BTreeMap<i64, (String, Value)>,
     /// The sequence number of the last snapshot that was judged.
     judged: u64,
-    /// Whether a day may have been dropped or passed over.
+    /// Whether the day before midnight may have been dropped or passed over.
     may_have_dropped: bool,
 }
 
@@ -53,11 +54,11 @@ impl TableRules {
     }
 
     /// Rules 2 and 5, for the snapshots that are new in a commit.
-    pub(in crate::cluster) fn on_commit(&mut self, table: &Table, view: &TableView, midnight: Timestamp) -> Verdict {
+    pub(in crate::cluster) fn on_commit(&mut self, table: &Table, view: &TableView) -> Verdict {
         view.metadata.schemas().iter().try_for_each(|schema| self.check_fields(schema))?;
         let keep = table.settings.keep;
         let updated_at = table.progress.contents.as_ref().map_or(Timestamp::EPOCH, |contents| contents.updated_at);
-        self.may_have_dropped |= keep.is_some_and(|keep| updated_at.plus(CLOCK_TOLERANCE).minus(keep) >= midnight);
+        self.may_have_dropped |= keep.is_some_and(|keep| updated_at.plus(CLOCK_TOLERANCE).minus(keep) >= MIDNIGHT);
         for (position, new) in
             view.snapshots.iter().enumerate().filter(|(_, it)| it.snapshot.sequence_number > self.judged)
         {
@@ -97,23 +98,20 @@ impl TableRules {
         }
         let mut removed_count = 0;
         for ((partition, position), log) in (0..).zip(&view.state.positions).zip(logs) {
-            let own = || rows.range((partition, Offset::ZERO)..=(partition, Offset::MAX));
-            // A round passes over the messages of a day that is due, before that day's rows are dropped.
-            let mut of_today = own().filter(|(_, row)| day_of(row) >= Day::of(BEGINNING));
-            let first_row = of_today.next().map_or(Offset::MAX, |((_, offset), _)| *offset);
-            let last_row = own().next_back().map(|((_, offset), _)| *offset);
+            let mut own = rows.range((partition, Offset::ZERO)..=(partition, Offset::MAX));
+            let last_row = own.next_back().map(|((_, offset), _)| *offset);
             if let Some(offset) = last_row.filter(|offset| *offset >= position.next()) {
                 return Err(format!("offset {offset} of partition {partition} is a row, and will be read again"));
             }
             for (&offset, value) in log.values.range(..position.next()) {
+                let time = *log.times.get(&offset).ok_or("the time of a committed message is unknown")?;
+                let micros = time.as_nanos().div_euclid(1000);
                 match rows.get(&(partition, offset)) {
-                    Some(row) if row.value.as_bytes() == *value => {}
+                    Some(row) if row.value.as_bytes() == *value && row.micros == micros => {}
                     Some(row) => {
                         return Err(format!("offset {offset} of partition {partition} is another row: {row:?}"));
                     }
-                    // Times do not fall within a partition, so the dropped day comes first.
-                    None if self.may_have_dropped && offset < first_row.min(log.today_start.unwrap_or(Offset::MAX)) => {
-                    }
+                    None if self.may_have_dropped && time < MIDNIGHT => {}
                     None if offset < log.removed_end => removed_count += 1,
                     None => return Err(format!("offset {offset} of partition {partition} is no row")),
                 }

@@ -8,7 +8,6 @@ use liftbridge_types::{LeaderEpoch, Offset};
 use super::World;
 use super::clocks::AGE_MAX;
 use crate::cluster::checkers::{Contents, Offsets, Written, check_vouched, members};
-use crate::cluster::jetstream;
 use crate::cluster::mqtt::is_mqtt_stream;
 use crate::cluster::process::Process;
 use crate::cluster::replica::{Replica, is_irreconcilable};
@@ -16,6 +15,7 @@ use crate::cluster::words::{
     ACTIVITY, CHECKED, CURSORS, DEAD_LETTERS, DELETIONS, Leadership, PartitionKey, QUEUES, Said, TRANSACTIONS,
     is_output, is_reserved,
 };
+use crate::cluster::{jetstream, tables};
 use crate::read_back::{ReadBack, read};
 
 impl World {
@@ -161,6 +161,9 @@ impl World {
                 Some(jetstream::STREAM) => self.on_jetstream_stored(&seen)?,
                 Some(name) if is_mqtt_stream(name) => self.on_mqtt_stored(partition, &seen)?,
                 Some(name) if is_output(name) => self.on_output_stored(partition, &seen)?,
+                Some(tables::STREAM) => {
+                    self.rules.message_times.entry(partition).or_default().insert(seen.offset, seen.time);
+                }
                 _ => {}
             }
             self.note_age(partition, &seen);

@@ -1,11 +1,16 @@
 //! What the rules of one world remember.
 
+use std::collections::BTreeMap;
+
+use liftbridge_types::{Offset, Timestamp};
+
 use crate::cluster::checkers::producers::{Duplicates, History, SentMessages, Tables};
 use crate::cluster::checkers::{
     AckedMessages, Ages, AgreedOrder, Bookmarks, Bursts, Changes, DecidedEnds, Decisions, DeletedKeys, GroupEpochs,
     LastCopies, Leaders, Memberships, Offsets, OwnCommits, Positions, Processed, PublishedActivity, QueuedMessages,
     ReadMessages, Replicas, Schemas, Transactions, Watermarks, WholeCopies,
 };
+use crate::cluster::words::PartitionKey;
 
 /// All rules.
 #[derive(Debug, Default)]
@@ -27,6 +32,8 @@ pub(super) struct Rules {
     pub(super) last_copies: LastCopies,
     pub(super) leaders: Leaders,
     pub(super) memberships: Memberships,
+    /// Those of the stream that has an Iceberg table.
+    pub(super) message_times: BTreeMap<PartitionKey, BTreeMap<Offset, Timestamp>>,
     pub(super) offsets: Offsets,
     pub(super) own_commits: OwnCommits,
     pub(super) positions: Positions,

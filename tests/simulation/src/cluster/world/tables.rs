@@ -11,7 +11,7 @@ use liftbridge_metadata_raft::{
     TableSettings, WriteTable, WriterAction,
 };
 use liftbridge_tables::iceberg::Day;
-use liftbridge_types::{AckPolicy, Message, Offset, PartitionId, SettingOverrides, StreamName, Subject};
+use liftbridge_types::{AckPolicy, Message, PartitionId, SettingOverrides, StreamName, Subject};
 use serde_json::json;
 
 use super::one_protocol::SETTLING_MAX;
@@ -24,7 +24,6 @@ use crate::cluster::checkers::tables::{
 use crate::cluster::checkers::{Change, Verdict};
 use crate::cluster::excuse::Excuse;
 use crate::cluster::run::Simulated;
-use crate::cluster::server::BEGINNING;
 use crate::cluster::tables::{Reader, STREAM, Saboteur, TableFault, TableView, WRITERS};
 use crate::cluster::words::PartitionKey;
 use crate::summary::Summary;
@@ -45,8 +44,6 @@ pub(in crate::cluster) struct TablesWorld {
     keep: Option<Duration>,
     fault: Option<TableFault>,
     published: u64,
-    /// The ends of the partitions at some time after midnight, when the clocks were right.
-    today_starts: BTreeMap<PartitionKey, Offset>,
     rules: TableRules,
     reader: Reader,
     /// The newest state of the table that a server has shown, with that server's index.
@@ -68,7 +65,6 @@ impl Simulated for TablesWorld {
             keep: (seed % 3 == 1).then_some(Duration::from_secs(15)),
             fault: None,
             published: 0,
-            today_starts: BTreeMap::new(),
             rules: TableRules::default(),
             reader: Reader::default(),
             table: None,
@@ -115,7 +111,6 @@ impl Simulated for TablesWorld {
         self.bucket.objects().is_mended = true;
         self.world.become_well()?;
         for _ in 0..CALM_ROUNDS {
-            self.note_today();
             self.publish()?;
             self.pass(EVERY)?;
         }
@@ -300,7 +295,7 @@ impl TablesWorld {
         if let Some(object) = self.rules.on_state(table)? {
             check_objects(None, &self.bucket.objects())?;
             let view = self.reader.table(&self.bucket.objects(), table, object)?;
-            self.rules.on_commit(table, &view, BEGINNING)?;
+            self.rules.on_commit(table, &view)?;
             let known =
                 self.view.as_ref().and_then(|it| it.snapshots.last()).map_or(0, |it| it.snapshot.sequence_number);
             for new in view.snapshots.iter().filter(|it| it.snapshot.sequence_number > known) {
@@ -322,15 +317,6 @@ impl TablesWorld {
         partitions.map(|partition| PartitionKey { stream: table.stream_id, partition })
     }
 
-    fn note_today(&mut self) {
-        let Some(table) = self.table.as_ref().filter(|_| self.today_starts.is_empty()) else { return };
-        if self.world.servers[&1].wall(self.world.now) > BEGINNING.plus(Duration::from_secs(10)) {
-            let end_of =
-                |key| self.world.rules.replicas.values(key).last().map_or(Offset::ZERO, |(last, _)| last.next());
-            self.today_starts = self.keys(table).map(|key| (key, end_of(key))).collect();
-        }
-    }
-
     fn is_given_up(&self, table: &Table) -> bool {
         self.keys(table).any(|key| self.world.is_given_up(key))
     }
@@ -339,7 +325,7 @@ impl TablesWorld {
         let log_of = |key| Committed {
             values: self.world.rules.replicas.values(key).collect(),
             removed_end: self.world.log_starts.get(&key).copied().unwrap_or_default(),
-            today_start: self.today_starts.get(&key).copied(),
+            times: self.world.rules.message_times.get(&key).cloned().unwrap_or_default(),
         };
         self.keys(table).map(log_of).collect()
     }

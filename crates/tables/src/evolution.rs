@@ -13,7 +13,7 @@ use crate::names::{NAME_BYTES_MAX, Target};
 use crate::options::TimesOfDay;
 use crate::renames::{Renames, has_name, identity_with, key_of, known_key};
 use crate::routes::{Route, Routes, Step};
-use crate::widening::{Promotions, holds_as_text};
+use crate::widening::{holds_as_text, promoted_number};
 
 /// The most fields of a record within a column.
 const RECORD_FIELDS_MAX: usize = 2000;
@@ -28,12 +28,6 @@ pub(crate) struct Rules {
     pub(crate) target: Target,
     /// Then longs and doubles do not share a column, because readers would round the longs.
     pub(crate) has_large_integers: bool,
-}
-
-impl Rules {
-    fn promotions(self) -> Promotions {
-        if self.target == Target::Iceberg { Promotions::Iceberg } else { Promotions::Any }
-    }
 }
 
 /// The columns of a table or of a record, while they are fitted to a schema.
@@ -242,7 +236,7 @@ impl<'a> Alternative<'a> {
                 Some(by_name + 2 * shared + usize::from(shared == new.len()))
             }
             (old, new) if old == new => Some(2),
-            (old, new) => match rules.promotions().wider_number(old, new)? {
+            (old, new) => match promoted_number(rules.target, old, new)? {
                 DataType::Double if rules.has_large_integers && [old, new].contains(&&DataType::Long) => None,
                 DataType::Double => Some(0),
                 _ => Some(1),
@@ -283,7 +277,7 @@ fn widen(column: &mut DataType, end: &DataType, rules: Rules) -> Option<Routes> 
             (!is_plain).then_some(routes)
         }
         (column, _) => {
-            if let Some(wider) = rules.promotions().wider_number(column, end) {
+            if let Some(wider) = promoted_number(rules.target, column, end) {
                 *column = wider;
             }
             None

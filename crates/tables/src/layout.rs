@@ -18,7 +18,7 @@ use crate::options::TimesOfDay;
 use crate::renames::Renames;
 use crate::routes::{Routes, choose};
 use crate::row::{Content, DECODED_KEY, MESSAGE_TYPE, Row, with_head_and_tail};
-use crate::widening::{Promotions, fits_text, holds_as_text};
+use crate::widening::{fits_text, holds_as_text, promoted_number, wider_number};
 
 /// Further fields get no column. Some messages have ids as names.
 const COLUMNS_MAX: usize = 1000;
@@ -398,14 +398,14 @@ impl Layout {
 
 /// A type for the values of both, which readers can take for the `old` one in earlier files.
 fn wider(old: &DataType, new: &DataType) -> Option<DataType> {
-    if holds_as_text(old, new) { Some(old.clone()) } else { Promotions::Any.wider_number(old, new) }
+    if holds_as_text(old, new) { Some(old.clone()) } else { wider_number(old, new) }
 }
 
 /// The same in an Iceberg table. A column of numbers that cannot become wider still takes those that fit it.
 fn kept_or_promoted(old: &DataType, new: &DataType) -> Option<DataType> {
-    let is_numeric = |data_type| Promotions::Any.wider_number(data_type, data_type).is_some();
+    let is_numeric = |data_type| wider_number(data_type, data_type).is_some();
     let takes_some = holds_as_text(old, new) || is_numeric(old) && is_numeric(new);
-    let promoted = Promotions::Iceberg.wider_number(old, new).filter(|_| !matches!(old, DataType::Decimal { .. }));
+    let promoted = promoted_number(Target::Iceberg, old, new).filter(|_| !matches!(old, DataType::Decimal { .. }));
     promoted.or_else(|| takes_some.then(|| old.clone()))
 }
 

@@ -3,31 +3,24 @@
 use liftbridge_schemas::DataType;
 
 use crate::cell::DECIMAL_DIGITS_MAX;
+use crate::names::Target;
 
-/// How the type of a column may change once a file has it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Promotions {
-    /// To any type that holds the old values. Readers of a folder find such a type themselves.
-    Any,
-    /// Only from `int` to `long`, from `float` to `double`, and to a higher precision at the same scale.
-    Iceberg,
-}
-
-impl Promotions {
-    /// A type for the numbers of both, which a column of the `old` type may get.
-    pub(crate) fn wider_number(self, old: &DataType, new: &DataType) -> Option<DataType> {
-        use DataType::{Decimal, Double, Float, Int, Long};
-        wider_number(old, new).filter(|wider| match (old, wider) {
-            _ if self == Self::Any => true,
-            (Int, Long) | (Float, Double) => true,
-            (Decimal { scale: old, .. }, Decimal { scale: new, .. }) => old == new,
-            _ => old == wider,
-        })
-    }
+/// A type for the numbers of both, which a column that files have with the `old` type may get.
+///
+/// Readers of an export find any wider type themselves. Iceberg allows only `int` to `long`, `float` to `double`, and a
+/// higher precision at the same scale.
+pub(crate) fn promoted_number(target: Target, old: &DataType, new: &DataType) -> Option<DataType> {
+    use DataType::{Decimal, Double, Float, Int, Long};
+    wider_number(old, new).filter(|wider| match (old, wider) {
+        _ if target == Target::Export => true,
+        (Int, Long) | (Float, Double) => true,
+        (Decimal { scale: old, .. }, Decimal { scale: new, .. }) => old == new,
+        _ => old == wider,
+    })
 }
 
 /// A type for the numbers of both. `None` if one of them is no number, or they have no such type.
-fn wider_number(old: &DataType, new: &DataType) -> Option<DataType> {
+pub(crate) fn wider_number(old: &DataType, new: &DataType) -> Option<DataType> {
     use DataType::{Double, Float, Int, Long};
     match (old, new) {
         (Int, Int) | (Float, Float) => Some(old.clone()),

@@ -7,9 +7,13 @@ use base64::engine::general_purpose::STANDARD;
 use liftbridge_ingest_formats::{FORMAT_HEADER, Format, JsonMember, json_members, json_string};
 use liftbridge_schemas::{DataField, DataType, Decoded};
 use liftbridge_types::{Offset, Timestamp};
+use serde::Serialize;
 use serde_json::json;
 
 use crate::cell::Cell;
+
+/// The headers of most messages fit in here as JSON, so their buffer need not grow.
+const USUAL_OBJECT_BYTES: usize = 128;
 
 /// The columns before the fields, and those after them. Their names get a prefix, because fields are often called
 /// `time` or `key`, and because `offset` and `partition` are reserved in SQL.
@@ -98,14 +102,14 @@ impl<'a> Content<'a> {
             }
             Self::Undecoded(bytes, _) => [None, Some(Cell::bytes(bytes))],
         };
-        let members = rest.iter().map(|it| format!("{}:{}", json!(it.name), it.json));
+        let members = rest.iter().map(|it| (it.name.clone(), it.json));
         [
             text,
             bytes,
             Some(Cell::Boolean(matches!(self, Self::Tombstone))),
             if let Self::Decoded(decoded, _) = self { Some(Cell::Int(decoded.schema_id)) } else { None },
             if let Self::Undecoded(_, reason) = self { Some(Cell::bytes(reason)) } else { None },
-            object(members),
+            object(members, |object, json| object.extend_from_slice(json.as_bytes())),
         ]
     }
 }
@@ -120,11 +124,7 @@ impl Row<'_> {
     pub(crate) fn head(&self) -> [Option<Cell>; HEAD.len()] {
         let micros = |time: Timestamp| Cell::Long(time.as_nanos().div_euclid(1000));
         let [key, key_bytes] = self.key.map_or([None, None], text_or_bytes);
-        let headers = self.headers.iter().map(|(name, value)| {
-            let value =
-                std::str::from_utf8(value).map_or_else(|_| json!({ "base64": STANDARD.encode(value) }), |it| json!(it));
-            format!("{}:{value}", json!(String::from_utf8_lossy(name)))
-        });
+        let headers = self.headers.iter().map(|(name, value)| (String::from_utf8_lossy(name), *value));
         [
             Some(Cell::Int(self.partition.cast_signed())),
             Some(Cell::Long(self.offset.get().cast_signed())),
@@ -132,7 +132,7 @@ impl Row<'_> {
             self.producer_time.map(micros),
             key,
             key_bytes,
-            object(headers),
+            object(headers, write_header_value),
         ]
     }
 }
@@ -143,7 +143,31 @@ fn text_or_bytes(bytes: &[u8]) -> [Option<Cell>; 2] {
 }
 
 /// `None` without members. A name may come twice.
-fn object(members: impl Iterator<Item = String>) -> Option<Cell> {
-    let members = Vec::from_iter(members);
-    (!members.is_empty()).then(|| Cell::bytes(format!("{{{}}}", members.join(","))))
+fn object<'a, V>(
+    members: impl ExactSizeIterator<Item = (Cow<'a, str>, V)>,
+    write_value: impl Fn(&mut Vec<u8>, V),
+) -> Option<Cell> {
+    (members.len() > 0).then_some(())?;
+    let mut object = Vec::with_capacity(USUAL_OBJECT_BYTES);
+    for (name, value) in members {
+        object.push(if object.is_empty() { b'{' } else { b',' });
+        write_json(&mut object, &name);
+        object.push(b':');
+        write_value(&mut object, value);
+    }
+    object.push(b'}');
+    // A row group counts only the bytes that its cells use.
+    object.shrink_to_fit();
+    Some(Cell::Bytes(object))
+}
+
+fn write_header_value(out: &mut Vec<u8>, value: &[u8]) {
+    match std::str::from_utf8(value) {
+        Ok(text) => write_json(out, &text),
+        Err(_) => write_json(out, &json!({ "base64": STANDARD.encode(value) })),
+    }
+}
+
+fn write_json(out: &mut Vec<u8>, value: &impl Serialize) {
+    serde_json::to_writer(out, value).expect("memory takes any text");
 }

@@ -612,6 +612,22 @@ tests:
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 20m, exp_samples: []}
 
+  - name: after an outage, another server writes a table and counts what it has missed
+    interval: 1m
+    input_series:
+      - {series: 'liftbridge_table_missed_offsets_total{table="weather",instance="a"}', values: 2+0x5 stale}
+      - {series: 'liftbridge_table_missed_offsets_total{table="weather",instance="b"}', values: _x60 9+0x30}
+    alert_rule_test:
+      - alertname: LiftbridgeTableMissesMessages
+        eval_time: 65m
+        exp_alerts:
+          - exp_labels: {severity: warning, table: weather}
+            exp_annotations:
+              summary: Messages were removed or skipped before an Iceberg table had them.
+              description: The table weather has missed 7 offsets.
+              runbook_url: docs/alerts.md#liftbridgetablemissesmessages
+      - {alertname: LiftbridgeTableMissesMessages, eval_time: 80m, exp_alerts: []}
+
   - name: one table waits and misses messages, and one missed some long ago
     interval: 1m
     input_series:

@@ -281,7 +281,12 @@ groups:
           runbook_url: docs/alerts.md#liftbridgetablewaits
 
       - alert: LiftbridgeTableMissesMessages
-        expr: max by (job, table) (increase(liftbridge_table_missed_offsets_total[15m])) > 0
+        # Only the table's writer has the counter. `increase` misses a loss that a new writer counts before its first scrape.
+        expr: >-
+          max by (job, table) (increase(liftbridge_table_missed_offsets_total[15m])) > 0
+          or
+          max by (job, table) (liftbridge_table_missed_offsets_total)
+            - max by (job, table) (last_over_time(liftbridge_table_missed_offsets_total[1d] offset 15m)) > 0
         labels: {severity: warning}
         annotations:
           summary: Messages were removed or skipped before an Iceberg table had them.

@@ -161,3 +161,10 @@ def test_a_table_reports_its_quota_and_goes_on_when_that_is_raised(server):
     assert "quota" in trouble(server)
     server.admin("quotas", "set", "user", "ops", "--fetch", "100MB")
     assert caught_up(server)["rows"] == 6000
+
+
+def test_describe_asks_for_a_login_once_rules_are_enforced(server):
+    create(server)
+    assert b"CLIENT_ID" not in server.admin("tables", "describe", "weather")
+    enforce(server)
+    assert b"CLIENT_ID" in server.admin("tables", "describe", "weather")

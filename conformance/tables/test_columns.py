@@ -208,7 +208,8 @@ def test_no_message_is_left_out_whatever_it_contains(server):
     publish(server, [{"id": 1.5, "at": "soon", "temp": "hot", "serial": 0.5, "TEMP": 1}])
     for raw in (b"no JSON", b"\xff\xfe", b"\x00\x00\x00\x00\x63\x02"):
         post(server, "/v1/streams/weather/publish/raw", raw, "application/octet-stream")
-    assert caught_up(server)["undecoded_rows"] == 1
+    table = caught_up(server)
+    assert (table["undecoded_rows"], table["rows_with_rest"]) == (1, 2)
 
     at = datetime(2026, 12, 24, 10, tzinfo=UTC)
     first, second, text, binary, undecoded = (own_fields(row) for row in rows(server))

@@ -10,7 +10,7 @@ from collections import Counter
 
 import pytest
 from confluent_kafka import KafkaException, Producer
-from readers import caught_up, create, described, post, rows
+from readers import caught_up, create, described, post, publish, rows, trouble
 from server import DEADLINE, MIB, wait_until
 
 KILL_SECONDS = 5
@@ -91,6 +91,27 @@ def test_kills_transactions_and_a_failing_store(new_cluster, new_store, full, re
     )
     assert len(writers) > 1 and len(found) > 100
     record_property("rows", len(found))
+
+
+def test_a_table_names_a_transaction_that_holds_it_back(new_server, folder):
+    server = new_server(folder)
+    server.stop()
+    address = server.reserve_address()
+    server.configure({"kafka.listen": address})
+    server.start()
+    server.create("weather")
+    producer = Producer({"bootstrap.servers": address, "transactional.id": "slow", "transaction.timeout.ms": 600_000})
+    producer.init_transactions(DEADLINE)
+    producer.begin_transaction()
+    producer.produce("weather", json.dumps({"n": 1}))
+    producer.flush(DEADLINE)
+    publish(server, [{"n": 2}])
+    create(server)
+    assert "an open transaction holds back partition 0" in trouble(server)
+    assert described(server)["rows"] == 0
+    producer.commit_transaction(DEADLINE)
+    caught_up(server)
+    assert [row["n"] for row in rows(server)] == [1, 2]
 
 
 WIDE = {f"field_{number}": number for number in range(1000)}

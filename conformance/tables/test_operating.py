@@ -1,13 +1,16 @@
 """Tables beside the features that remove, move and restore messages."""
 
+import time
 from pathlib import Path
 from shutil import copytree, rmtree
 
 import httpx
+import pytest
 from readers import caught_up, create, described, publish, rows, trouble
 from server import PLAIN_HTTP, Server, wait_until
 
 FIXTURE = Path(__file__).parents[2] / "tests/fixtures/iceberg-v28"
+FIRST_SWEEP_SECONDS = 300
 
 
 def numbers(server, table="weather"):
@@ -60,6 +63,16 @@ def test_a_table_outlasts_its_stream_and_ignores_a_namesake(server, folder):
     wait_until(lambda: {name.split("/")[2] for name in of_tables(folder)} == {kept}, "the removal of the files")
 
 
+def test_the_last_messages_of_a_deleted_stream_count_as_missed(server):
+    send(server, [1])
+    server.admin("tables", "create", "weather", "--every", "1h")
+    caught_up(server)
+    send(server, [2, 3])
+    assert "`weather` still lacks 2 of the messages" in server.try_admin("streams", "delete", "weather", "--yes").stderr
+    wait_until(lambda: described(server)["missed_offsets"] == 2, "the count of missed messages")
+    assert numbers(server) == [1]
+
+
 def test_an_idle_stream_causes_no_upload_and_stays_paused(server, folder):
     send(server, [1])
     create(server)
@@ -106,6 +119,25 @@ def test_a_table_waits_for_its_store_and_names_a_lost_manifest(server, folder):
     manifest.write_bytes(content)
     caught_up(server)
     assert numbers(server) == [1, 2, 3]
+
+
+def test_a_damaged_file_is_not_joined_and_stops_no_round(server, folder):
+    create(server)
+    for number in (1, 2):
+        send(server, [number])
+        caught_up(server)
+    file = Path(folder.url.removeprefix("file://")) / min(it for it in of_tables(folder) if it.endswith(".parquet"))
+    content = file.read_bytes()
+    file.write_bytes(content[:10] + bytes([content[10] ^ 1]) + content[11:])
+    # Files with earlier columns are joined at once.
+    publish(server, [{"n": 3, "wind": 1}])
+    assert f"{file.name} is damaged" in trouble(server)
+    send(server, [4])
+    wait_until(lambda: described(server)["rows"] == 4, "a round")
+
+    file.write_bytes(content)
+    assert caught_up(server)["files"] == 3
+    assert numbers(server) == [1, 2, 3, 4]
 
 
 def test_an_encrypted_stream_needs_consent(tmp_path, watched, folder):
@@ -164,18 +196,20 @@ def test_an_adopted_table_continues_the_newest_snapshot_that_is_whole(server, ne
     assert numbers(heir) == [1, 2]
 
 
-def test_a_table_without_its_folder_is_not_adopted_as_an_empty_one(server, new_server, folder):
+def test_a_table_without_its_folder_is_not_adopted_as_an_empty_one(server, new_server, folder, tmp_path):
     send(server, [1])
     create(server)
     cluster_id = caught_up(server)["metadata_location"].split("/")[3]
     server.admin("backup", "create", "first")
     server.stop()
-    for name in of_tables(folder):
-        folder.remove(name)
+    tables = Path(folder.url.removeprefix("file://")) / cluster_id / "tables"
+    away = tables.rename(tmp_path / "away")
     heir = new_server(folder, "heir")
-    told = heir.admin("restore", "--from", folder.url, "--cluster", cluster_id, "--backup", "first", "--yes", "--adopt")
-    assert b"the store does not have its folder" in told
-    assert heir.shown("tables", "list") == {"tables": []}
+    heir.admin("restore", "--from", folder.url, "--cluster", cluster_id, "--backup", "first", "--yes", "--adopt")
+    assert "the store does not have its folder" in trouble(heir)
+    away.rename(tables)
+    caught_up(heir)
+    assert numbers(heir) == [1]
 
 
 def test_a_server_that_is_set_back_to_a_copy_of_its_disk_keeps_the_later_rows(server, folder, tmp_path):
@@ -196,6 +230,32 @@ def test_a_server_that_is_set_back_to_a_copy_of_its_disk_keeps_the_later_rows(se
     send(server, [20, 30])
     assert caught_up(server)["reused_offsets"] == 1
     assert numbers(server) == [1, 2, 20, 30]
+
+
+def test_a_table_that_was_set_back_sorts_after_the_history_that_it_has_left(server, folder, tmp_path, full):
+    """Otherwise a restore, or an engine that takes the last `metadata.json`, would continue the abandoned history."""
+    if not full:
+        pytest.skip("it waits five minutes for the first sweep: add --full")
+    send(server, [1])
+    create(server)
+    caught_up(server)
+    server.stop()
+    copytree(server.directory / "data", tmp_path / "copy")
+    for number in (2, 3, 4):
+        server.start()
+        send(server, [number])
+        caught_up(server)
+        server.stop()
+    rmtree(server.directory / "data")
+    (tmp_path / "copy").rename(server.directory / "data")
+    server.start()
+    time.sleep(FIRST_SWEEP_SECONDS)
+
+    def is_last():
+        return described(server)["metadata_location"].endswith(max(it for it in of_tables(folder) if ".json" in it))
+
+    wait_until(is_last, "a commit after the abandoned ones")
+    assert numbers(server) == [1]
 
 
 def test_the_tables_of_level_28_can_be_read_and_continued(new_store, new_server, tmp_path):

@@ -2,6 +2,7 @@
 
 import re
 import subprocess
+from functools import partial
 from types import SimpleNamespace
 
 import httpx
@@ -109,6 +110,23 @@ def test_a_query_survives_a_rewrite(server):
     after = pyiceberg(server).load_table("streams.weather")
     assert [it.summary.operation.value for it in after.snapshots()] == ["append", "append", "append", "replace"]
     assert sorted(after.inspect.entries()["status"].to_pylist()) == [0, 1, 2, 2]
+
+
+def test_many_rounds_leave_few_files(server, full):
+    create(server, "weather", "--snapshots", "1m")
+    count = 2000 if full else 60
+    with httpx.Client(base_url=server.url, **PLAIN_HTTP) as client:
+
+        def has_few_files_with(wanted_rows):
+            table = client.get("/v1/tables/weather").json()
+            return table["rows"] == wanted_rows and table["files"] <= 24
+
+        for number in range(count):
+            client.post("/v1/streams/weather/publish", json={"n": number}).raise_for_status()
+            # A change of the settings begins a round at once. It would also make a running join fail.
+            client.patch("/v1/tables/weather", json={"settings": {"every": f"{6 + number % 2}s"}})
+            wait_until(partial(has_few_files_with, number + 1), "a round, and the join after it")
+    assert [row["n"] for row in rows(server)] == list(range(count))
 
 
 def test_a_file_is_served_in_ranges(server):

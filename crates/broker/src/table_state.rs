@@ -4,15 +4,28 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use liftbridge_metadata_raft::TableId;
+use liftbridge_pool::{Pool, Purpose};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-#[derive(Debug, Default)]
+/// So many requests can have a table's `metadata.json` in memory at once, to find its columns.
+const DESCRIPTIONS_MAX: usize = 4;
+const DESCRIPTIONS: Purpose = Purpose { label: "table_descriptions", refusal: "too many tables are being described" };
+
+#[derive(Debug)]
 pub(crate) struct TableState {
     /// The address of this server's REST catalog. Unset if its HTTP API is off.
     pub(crate) catalog: OnceLock<String>,
     /// For the tables that this server writes.
     pub(crate) lags: Mutex<BTreeMap<TableId, TableLag>>,
+    pub(crate) descriptions: Pool,
+}
+
+impl Default for TableState {
+    fn default() -> Self {
+        let descriptions = Pool::of_places(DESCRIPTIONS, DESCRIPTIONS_MAX);
+        Self { catalog: OnceLock::new(), lags: Mutex::default(), descriptions }
+    }
 }
 
 /// How far a table is behind, as its writer has last seen it.

@@ -4,6 +4,7 @@
 //! | file | job |
 //! |---|---|
 //! | `changing`, `settings` | create, alter, seek and delete |
+//! | `deleted_streams` | counts the messages that a table misses with its stream |
 //! | `describing`, `watching` | lists and descriptions; troubles and metrics |
 //! | `serving` | the metadata and the files for the catalog |
 //! | `writing`, `source` | which server writes a table, its commits, and its reads of the stream |
@@ -12,6 +13,7 @@
 //! server answers readers and operators by itself, Raft is the only fence, and a store needs no conditional write.
 
 mod changing;
+mod deleted_streams;
 mod describing;
 mod serving;
 mod settings;

@@ -96,6 +96,8 @@ pub struct TableContents {
     pub bytes: u64,
     /// How many rows with an `_error` it has ever got.
     pub undecoded_rows: u64,
+    /// How many rows it has ever got with a value in `_rest`.
+    pub rows_with_rest: u64,
     /// The offsets that were skipped, or removed before it read them.
     pub missed_offsets: u64,
     /// The offsets that it has read again, because the log had lost their first messages.
@@ -250,6 +252,7 @@ fn table(wire: wire::Table) -> Table {
             files: contents.files,
             bytes: contents.bytes,
             undecoded_rows: contents.undecoded_rows,
+            rows_with_rest: contents.rows_with_rest,
             missed_offsets: contents.missed_offsets,
             reused_offsets: contents.reused_offsets,
         }),

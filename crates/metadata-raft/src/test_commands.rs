@@ -433,6 +433,7 @@ pub(crate) fn table_contents() -> crate::TableContents {
         files: 6,
         bytes: 7,
         undecoded_rows: 8,
+        rows_with_rest: 11,
         missed_offsets: 9,
         reused_offsets: 10,
         next_offsets: vec![liftbridge_types::Offset::new(11)],

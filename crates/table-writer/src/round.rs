@@ -94,10 +94,11 @@ pub(crate) async fn run(
     tenure.stuck.arrange(&mut backlogs, |backlog| backlog.partition);
     let shared = Arc::clone(&tenure.shared);
     let reader = shared.broker.tables().reader_for(&table).await?;
-    let delay = reader.count(&[]);
+    let delay = tenure.quota_wait.left(shared.uptime(), reader.count(&[]));
     if delay >= QUOTA_WAIT_MAX {
         return Ok(Outcome { is_cut_short: true, delay, trouble: tenure.stuck.trouble(), has_files_to_join: false });
     }
+    tenure.quota_wait.end();
     let draft = tenure.draft(Arc::clone(&table)).await?;
     let state_before = draft.state.clone();
 
@@ -120,6 +121,7 @@ pub(crate) async fn run(
     let Round { mut draft, files, mut outcome, .. } = round;
     outcome.trouble = tenure.stuck.trouble();
     draft.state.undecoded_rows = draft.state.undecoded_rows.saturating_add(conversion.undecoded_rows);
+    draft.state.rows_with_rest = draft.state.rows_with_rest.saturating_add(conversion.converter.rows_with_rest());
     draft.state.columns = conversion.converter.into_columns();
     if !files.is_empty() {
         outcome.has_files_to_join = append(tenure, &mut draft, files).await?;

@@ -20,9 +20,13 @@ pub(crate) struct Settled {
 
 /// One sweep. It deletes nothing unless it has read every list and every manifest.
 ///
-/// Returns the highest epoch in which another writer has stored an object.
-pub(crate) async fn sweep(shared: &Shared, settled: Settled, unneeded: &mut Unneeded) -> Result<u64, Trouble> {
-    let Some(metadata) = settled.table.metadata() else { return Ok(0) };
+/// Returns the last object that another writer has stored.
+pub(crate) async fn sweep(
+    shared: &Shared,
+    settled: Settled,
+    unneeded: &mut Unneeded,
+) -> Result<Option<TableObject>, Trouble> {
+    let Some(metadata) = settled.table.metadata() else { return Ok(None) };
     let _turn = shared.sweep_turn(settled.table.creator.as_ref()).await;
     let objects = Objects::of(&shared.broker, settled.table)?;
     let stored = objects.all().await?;
@@ -31,7 +35,7 @@ pub(crate) async fn sweep(shared: &Shared, settled: Settled, unneeded: &mut Unne
     let due = due.map_err(|Missing(object)| Trouble::of_loss(&objects.table.path_of(object), "missing"))?;
     delete(&objects, due).await?;
     let own = settled.next_object;
-    Ok(stored.iter().rfind(|object| object.epoch < own.epoch || object.salt != own.salt).map_or(0, |it| it.epoch))
+    Ok(stored.iter().rfind(|object| object.epoch < own.epoch || object.salt != own.salt).copied())
 }
 
 /// Deletes all objects of a deleted table.

@@ -12,6 +12,7 @@ use liftbridge_tables::iceberg::{
 };
 
 use crate::objects::{Objects, Stored};
+use crate::rules::quota::QuotaWait;
 use crate::rules::state::TableState;
 use crate::rules::stuck::StuckPartitions;
 use crate::shared::Shared;
@@ -27,6 +28,7 @@ pub(crate) struct Tenure {
     /// Whether a commit has failed. It may still take effect, so this writer no longer knows the table.
     is_in_doubt: bool,
     pub(crate) stuck: StuckPartitions,
+    pub(crate) quota_wait: QuotaWait,
 }
 
 /// The first commit continues a `metadata.json` that this cluster does not know.
@@ -71,12 +73,26 @@ impl Tenure {
                 last_epoch = last_epoch.max(stored.last().map_or(0, |newest| newest.epoch));
                 let later = objects.newest_complete(&stored).await?.filter(|found| Some(*found) > in_place_of);
                 inherited = later.map(|metadata| Inherited { metadata, in_place_of });
+                // Only a table that has never had a commit still has the skips to its first offsets.
+                if inherited.is_none() && in_place_of.is_none() && table.skips.is_empty() {
+                    return Err(Trouble(format!(
+                        "the store does not have its folder {}: copy that there, or delete the table",
+                        table.location
+                    )));
+                }
             }
         }
         let epoch = last_epoch.saturating_add(1);
         shared.broker.tables().write(WriteTable { id: table.id, epoch, action: WriterAction::Claim }).await?;
         let next = TableObject { epoch, number: 0, salt: rand::random(), kind: TableObjectKind::Metadata };
-        Ok(Self { shared: Arc::clone(shared), next, inherited, is_in_doubt: false, stuck: StuckPartitions::default() })
+        Ok(Self {
+            shared: Arc::clone(shared),
+            next,
+            inherited,
+            is_in_doubt: false,
+            stuck: StuckPartitions::default(),
+            quota_wait: QuotaWait::default(),
+        })
     }
 
     pub(crate) fn epoch(&self) -> u64 {
@@ -205,7 +221,7 @@ impl Tenure {
         self.put(&draft, object, content.into()).await?;
 
         let Totals { rows, files, bytes } = draft.metadata.totals();
-        let TableState { undecoded_rows, missed_offsets, reused_offsets, positions, .. } = draft.state;
+        let TableState { undecoded_rows, rows_with_rest, missed_offsets, reused_offsets, positions, .. } = draft.state;
         let next_offsets = positions.iter().map(|position| position.next()).collect();
         let contents = TableContents {
             metadata: object,
@@ -214,6 +230,7 @@ impl Tenure {
             files,
             bytes,
             undecoded_rows,
+            rows_with_rest,
             missed_offsets,
             reused_offsets,
             next_offsets,

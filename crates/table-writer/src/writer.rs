@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use liftbridge_broker::TableLag;
-use liftbridge_metadata_raft::{Table, TableId, TableLife, WriteTable, WriterAction};
+use liftbridge_metadata_raft::{Table, TableId, TableLife, TableObject, WriteTable, WriterAction};
 use liftbridge_tables::iceberg::Converter;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -45,9 +45,9 @@ struct Schedule {
 struct Exchange {
     settled: Option<Settled>,
     sweep_trouble: Option<Trouble>,
-    /// The highest epoch of other writers in the folder. A cluster that was set back to a copy of its disks has
-    /// forgotten some. Their objects would pass for the newest ones, and would never be swept.
-    used_epoch: u64,
+    /// The last object of other writers in the folder. A cluster that was set back to a copy of its disks has
+    /// forgotten some. Until it commits after them, they pass for the newest ones, and are not swept.
+    last_foreign: Option<TableObject>,
 }
 
 struct Writer<'a> {
@@ -102,9 +102,9 @@ async fn keep_sweeping(shared: &Shared, exchange: &Mutex<Exchange>) {
         let settled = exchange.lock().settled.clone();
         let swept = match settled {
             Some(settled) => without_panic(sweep(shared, settled, &mut unneeded)).await,
-            None => Ok(0),
+            None => Ok(None),
         };
-        let swept = swept.map(|epoch| exchange.lock().used_epoch = epoch);
+        let swept = swept.map(|object| exchange.lock().last_foreign = object);
         schedule.note(swept.err(), interval, interval);
         exchange.lock().sweep_trouble = schedule.lasting_trouble();
     }
@@ -155,8 +155,10 @@ impl Writer<'_> {
         }
         if Instant::now() >= self.upkeep.due {
             let step = without_panic(self.keep_up()).await;
-            let pause = if step == Ok(Step::Busy) { Duration::ZERO } else { sweep_interval };
-            self.upkeep.note(step.err(), pause, sweep_interval);
+            // A step in one day does not end the trouble of another. The next step follows at once.
+            if step != Ok(Step::Busy) {
+                self.upkeep.note(step.err(), sweep_interval, sweep_interval);
+            }
         }
         self.report().await;
     }
@@ -166,7 +168,7 @@ impl Writer<'_> {
         let tables = self.shared.broker.tables();
         let present = || tables.with_id(self.id).ok_or_else(|| Trouble("the table is deleted".to_owned()));
         let table = present()?;
-        let used_epoch = self.exchange.lock().used_epoch;
+        let used_epoch = self.exchange.lock().last_foreign.map_or(0, |object| object.epoch);
         let tenure = match self.tenure.take().filter(|tenure| tenure.knows(&table) && tenure.epoch() > used_epoch) {
             Some(tenure) => tenure,
             None => Tenure::claim(self.shared, table, used_epoch).await?,
@@ -206,12 +208,14 @@ impl Writer<'_> {
         Ok(Outcome { trouble: outcome.trouble.or(silence).or(hang), ..outcome })
     }
 
-    /// Commits a new table, a skip or a restore by itself. An adopted table goes on from a `metadata.json` that may not
-    /// have been committed, and must not find rows of this cluster in one.
+    /// Commits a new table, a skip, a restore or a set-back by itself. An adopted table goes on from a `metadata.json`
+    /// that may not have been committed, and must not find rows of this cluster in one.
     async fn carry_out_moves(&mut self) -> Result<(), Trouble> {
         let shared = self.shared;
+        let last_foreign = self.exchange.lock().last_foreign;
         let (tenure, table) = self.begin().await?;
-        if table.metadata().is_some() && table.skips.is_empty() && tenure.inherited(&table).is_none() {
+        let is_newest = table.metadata().is_some() && table.metadata() >= last_foreign;
+        if is_newest && table.skips.is_empty() && tenure.inherited(&table).is_none() {
             return Ok(());
         }
         let _turn = shared.commit_turn(table.creator.as_ref()).await;

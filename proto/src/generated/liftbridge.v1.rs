@@ -6816,6 +6816,8 @@ pub struct TableContentsState {
     pub reused_offsets: u64,
     #[prost(uint64, repeated, tag = "9")]
     pub next_offsets: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, tag = "10")]
+    pub rows_with_rest: u64,
 }
 /// What the writer of a table proposes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7192,6 +7194,9 @@ pub struct TableContents {
     /// The offsets that it has read again, because the log had lost their first messages.
     #[prost(uint64, tag = "8")]
     pub reused_offsets: u64,
+    /// How many rows it has ever got with a value in `_rest`.
+    #[prost(uint64, tag = "9")]
+    pub rows_with_rest: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TablePartition {

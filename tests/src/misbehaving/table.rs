@@ -125,6 +125,7 @@ pub const ROWS: &[Row] = &[
     Row::new("searches in the console", &[Http1, Http2], schemas::searches).causing(Work::WithSchemas),
     Row::new("unread files of a table", &[Http1, Http2], tables::unread_files),
     Row::new("unread loads of a table", &[Http1, Http2], tables::unread_loads),
+    Row::new("unread descriptions of a table", &[Http1, Http2], tables::unread_descriptions),
 ];
 
 /// Every other connection sends one byte, with which a request can begin at each listener.

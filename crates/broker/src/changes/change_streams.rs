@@ -72,7 +72,11 @@ impl StreamCalls<'_> {
             return Err(ChangeStreamError::Reserved);
         }
         let name = StreamName::new(&name).map_err(|_| ChangeStreamError::StreamNotFound)?;
-        self.change(Command::DeleteStream(metadata::DeleteStream::named(name))).await
+        let tables = self.broker.tables();
+        let behind = tables.behind(name.as_str()).await;
+        self.change(Command::DeleteStream(metadata::DeleteStream::named(name))).await?;
+        tables.count_as_missed(behind).await;
+        Ok(())
     }
 
     /// Changes settings of a stream. They apply on this server at once, and on other servers as soon as they learn

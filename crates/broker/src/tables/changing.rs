@@ -163,10 +163,10 @@ impl TableCalls<'_> {
     /// See [`TableError`].
     #[boxed]
     pub async fn alter(self, request: Authorized<AlterTable>) -> Result<Arc<Table>, TableError> {
-        let AlterTable { table, settings, owner } = request.into_request();
+        let (caller, AlterTable { table, settings, owner }) = request.into_parts();
         let wanted = settings.applied_to(table.settings.clone())?;
         if wanted.columns != table.settings.columns {
-            for column in self.columns_of(&table).await? {
+            for column in self.columns_of(&table, caller.as_ref()).await? {
                 let is_other = |(name, type_name): (&String, &String)| {
                     name.to_lowercase() == column.name.to_lowercase()
                         && (name, type_name) != (&column.name, &column.type_name)
@@ -237,7 +237,7 @@ impl TableCalls<'_> {
         }
     }
 
-    async fn change(
+    pub(super) async fn change(
         self,
         table: &Table,
         edit: impl Fn(&mut Table) -> Result<(), TableError>,

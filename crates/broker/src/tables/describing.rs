@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use liftbridge_auth::Authorized;
+use liftbridge_auth::{Authorized, Owner};
 use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::{Table, TableLife};
 use liftbridge_types::{BrokerId, Offset, PartitionId, StreamId};
 use serde_json::Value;
+use tokio::time::timeout;
 
 use super::ReadTable;
 use super::writing::writer_of;
@@ -15,6 +17,9 @@ use crate::broker::TableCalls;
 use crate::errors::TableError;
 use crate::reports::CommittedOffsets;
 use crate::viewer::Viewer;
+
+/// How long a request waits while others find the columns of tables.
+const PLACE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A table in a list.
 #[derive(Clone, Debug)]
@@ -91,8 +96,9 @@ impl TableCalls<'_> {
     /// One table with its columns.
     #[boxed]
     pub async fn describe(self, request: Authorized<ReadTable>) -> DescribedTable {
-        let ReadTable(table) = request.into_request();
-        let (listed, columns) = tokio::join!(self.summarize(Arc::clone(&table)), self.columns_of(&table));
+        let ReadTable(table) = request.request();
+        let (listed, columns) =
+            tokio::join!(self.summarize(Arc::clone(table)), self.columns_of(table, request.owner()));
         DescribedTable { listed, columns, catalog: self.node.tables.catalog.get().cloned() }
     }
 
@@ -122,10 +128,18 @@ impl TableCalls<'_> {
     }
 
     /// The columns of the current schema. None before the first commit.
-    pub(super) async fn columns_of(self, table: &Table) -> Result<Vec<TableColumn>, TableError> {
+    pub(super) async fn columns_of(
+        self,
+        table: &Table,
+        caller: Option<&Owner>,
+    ) -> Result<Vec<TableColumn>, TableError> {
         let Some(object) = table.metadata() else { return Ok(Vec::new()) };
+        let mut place = self.node.tables.descriptions.claim(caller);
+        if timeout(PLACE_TIMEOUT, place.resize(1)).await.is_err() {
+            return Err(TableError::Unavailable(place.refuse().to_string()));
+        }
         let bytes = self.folder_of(table)?.get(object, None).await?;
-        let columns = self.node.compute.run(None, move || columns_in(&bytes)).await;
+        let columns = self.node.compute.run(caller, move || columns_in(&bytes)).await;
         columns.ok_or_else(|| TableError::Unavailable(format!("{} is damaged", table.path_of(object))))
     }
 }

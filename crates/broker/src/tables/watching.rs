@@ -18,6 +18,7 @@ const ROWS: &str = "liftbridge_table_rows";
 const FILES: &str = "liftbridge_table_files";
 const BYTES: &str = "liftbridge_table_bytes";
 const UNDECODED: &str = "liftbridge_table_undecoded_rows_total";
+const WITH_REST: &str = "liftbridge_table_rows_with_rest_total";
 const MISSED: &str = "liftbridge_table_missed_offsets_total";
 const REUSED: &str = "liftbridge_table_reused_offsets_total";
 
@@ -72,8 +73,12 @@ impl TableCalls<'_> {
             for (name, amount) in [(ROWS, contents.rows), (FILES, contents.files), (BYTES, contents.bytes)] {
                 metrics::gauge!(name, labels.clone()).set(as_gauge(amount));
             }
-            let counts = [contents.undecoded_rows, contents.missed_offsets, contents.reused_offsets];
-            for (name, count) in [UNDECODED, MISSED, REUSED].into_iter().zip(counts) {
+            for (name, count) in [
+                (UNDECODED, contents.undecoded_rows),
+                (WITH_REST, contents.rows_with_rest),
+                (MISSED, contents.missed_offsets),
+                (REUSED, contents.reused_offsets),
+            ] {
                 metrics::counter!(name, labels.clone()).absolute(count);
             }
         }
@@ -92,6 +97,7 @@ fn describe() {
     metrics::describe_gauge!(FILES, Unit::Count, "Data files in the current snapshot of a table.");
     metrics::describe_gauge!(BYTES, Unit::Bytes, "Size of the data files in the current snapshot of a table.");
     metrics::describe_counter!(UNDECODED, Unit::Count, "Rows that a table has got with an `_error`.");
+    metrics::describe_counter!(WITH_REST, Unit::Count, "Rows that a table has got with a value in `_rest`.");
     metrics::describe_counter!(
         MISSED,
         Unit::Count,

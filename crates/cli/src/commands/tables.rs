@@ -129,7 +129,8 @@ pub(super) async fn run(command: TablesCommand, client: &Client, output: &mut Ou
         }
         TablesCommand::Describe { table } => {
             let view = DescriptionView::of(client.describe_table(&table).await?);
-            output.result(&view, || view.text())
+            let mode = client.access().who_am_i().await?.mode;
+            output.result(&view, || view.text(mode))
         }
         TablesCommand::Alter { table, settings, take_ownership } => {
             let mut altered = client.alter_table(&table, settings.into_settings()).await?;

@@ -128,6 +128,7 @@ fn row_of(caller: &Caller, listed: &ListedTable) -> Value {
         "files": contents.map(|it| it.files),
         "bytes": contents.map(|it| it.bytes),
         "undecoded_rows": contents.map(|it| it.undecoded_rows),
+        "rows_with_rest": contents.map(|it| it.rows_with_rest),
         "missed_offsets": contents.map(|it| it.missed_offsets),
         "reused_offsets": contents.map(|it| it.reused_offsets),
         "metadata_location": contents.map(|it| table.path_of(it.metadata)),

@@ -134,6 +134,8 @@ pub struct TableContents {
     pub bytes: u64,
     /// How many rows with an error the table has ever got.
     pub undecoded_rows: u64,
+    /// How many rows it has ever got with a value in `_rest`.
+    pub rows_with_rest: u64,
     /// The offsets that were skipped, or removed before the table read them.
     pub missed_offsets: u64,
     /// The offsets that it has read again, because the log had lost their first messages.

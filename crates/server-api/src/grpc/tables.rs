@@ -103,6 +103,7 @@ fn table_of(listed: ListedTable) -> v1::Table {
         files: contents.files,
         bytes: contents.bytes,
         undecoded_rows: contents.undecoded_rows,
+        rows_with_rest: contents.rows_with_rest,
         missed_offsets: contents.missed_offsets,
         reused_offsets: contents.reused_offsets,
     });

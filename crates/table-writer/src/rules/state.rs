@@ -19,6 +19,9 @@ pub struct TableState {
     pub positions: Vec<Position>,
     /// How many rows with an error the table has ever got.
     pub undecoded_rows: u64,
+    /// How many rows it has ever got with a value in `_rest`.
+    #[serde(default)]
+    pub rows_with_rest: u64,
     /// The offsets that were skipped, or removed before the table read them.
     pub missed_offsets: u64,
     /// The offsets that it has read again, because the log had lost their first messages.
@@ -59,6 +62,7 @@ impl TableState {
             columns: TableColumns::default(),
             positions: Vec::new(),
             undecoded_rows: 0,
+            rows_with_rest: 0,
             missed_offsets: 0,
             reused_offsets: 0,
             open_days: BTreeSet::new(),
@@ -162,7 +166,7 @@ mod tests {
         );
         assert!(text.ends_with(concat!(
             r#""positions":[{"next":11,"leader_epoch":3},{"next":0}],"#,
-            r#""undecoded_rows":0,"missed_offsets":0,"reused_offsets":0,"open_days":[20000]}"#
+            r#""undecoded_rows":0,"rows_with_rest":0,"missed_offsets":0,"reused_offsets":0,"open_days":[20000]}"#
         )));
         assert_eq!(TableState::of(&metadata), Ok(state));
     }

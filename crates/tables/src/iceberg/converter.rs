@@ -19,6 +19,7 @@ pub struct Converter {
     columns: TableColumns,
     file_bytes_max: usize,
     open: Option<ParquetFile<Vec<u8>>>,
+    rows_with_rest: u64,
 }
 
 /// What has become of a row.
@@ -43,7 +44,7 @@ impl Converter {
                 layout.choose(name, &data_type);
             }
         }
-        let mut converter = Self { layout, columns, file_bytes_max, open: None };
+        let mut converter = Self { layout, columns, file_bytes_max, open: None, rows_with_rest: 0 };
         converter.settle();
         converter
     }
@@ -65,7 +66,8 @@ impl Converter {
                 self.open.insert(file.map_err(FormatError::because)?)
             }
         };
-        open.add(row, placed).map_err(FormatError::because)?;
+        let has_rest = open.add(row, placed).map_err(FormatError::because)?;
+        self.rows_with_rest += u64::from(has_rest);
         Ok(Added::Yes)
     }
 
@@ -93,6 +95,11 @@ impl Converter {
         let Some(open) = self.open.take() else { return Ok(None) };
         let (content, footer) = open.into_bytes().map_err(FormatError::because)?;
         Ok(Some(DataFile::new(content, &footer, self.columns.version)))
+    }
+
+    /// How many of the added rows have a value in `_rest`.
+    pub fn rows_with_rest(&self) -> u64 {
+        self.rows_with_rest
     }
 
     /// The columns that the table needs for all files so far.

@@ -3,7 +3,7 @@
 use super::FEW;
 use crate::misbehaving::requests::Sender;
 use crate::misbehaving::script::Script;
-use crate::misbehaving::tables::{LOAD_PATH, TableFile};
+use crate::misbehaving::tables::{LOAD_PATH, SAMPLES, TableFile};
 
 /// A client without a login has no token either.
 pub(super) fn unread_files(sender: &Sender) -> Script {
@@ -17,4 +17,10 @@ pub(super) fn unread_files(sender: &Sender) -> Script {
 /// Each load signs a token, and reads the store.
 pub(super) fn unread_loads(sender: &Sender) -> Script {
     Script::new(sender.scale.connections, [sender.get(LOAD_PATH, &[])]).in_all(sender.scale.calls).deaf()
+}
+
+/// Each description parses the table's metadata.
+pub(super) fn unread_descriptions(sender: &Sender) -> Script {
+    let request = sender.get(&format!("/v1/tables/{SAMPLES}"), &[]);
+    Script::new(sender.scale.connections, [request]).in_all(sender.scale.calls).deaf()
 }

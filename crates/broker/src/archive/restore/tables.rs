@@ -1,6 +1,6 @@
 //! Restores Iceberg tables. A backup has their definitions, but not their files.
 
-use liftbridge_metadata_raft::{Table, TableObjectKind, TableProgress};
+use liftbridge_metadata_raft::{Table, TableProgress};
 use liftbridge_types::{Offset, PartitionId, StreamId};
 
 use super::plan::{Plan, Planned};
@@ -41,11 +41,6 @@ impl TableCalls<'_> {
         // The archive may have been copied to another store since.
         if let Some(moved) = plan.locations.iter().find(|location| location.id() == old.archive.id()) {
             table.archive = moved.clone();
-        }
-        // A writer would take an empty folder for that of a new table.
-        let objects = self.folder_of(&table)?.objects().await?;
-        if old.metadata().is_some() && objects.iter().all(|object| object.kind != TableObjectKind::Metadata) {
-            return Err(TableError::Refused(format!("the store does not have its folder {}", old.location)));
         }
         match restored {
             Some((Planned { stream, .. }, id)) => {

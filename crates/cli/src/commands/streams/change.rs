@@ -11,7 +11,7 @@ use super::name::StreamNameArguments;
 use super::settings::SettingArguments;
 use crate::commands::replica_moves::ThrottleArguments;
 use crate::confirmation::TerminalConfirmationArguments;
-use crate::failure::Failure;
+use crate::failure::{self, Failure};
 use crate::jobs_at_stake::{JobsAtStake, Scope};
 use crate::output::Output;
 use crate::values;
@@ -128,9 +128,19 @@ pub(super) async fn alter(arguments: AlterArguments, client: &Client, output: &m
 pub(super) async fn delete(arguments: DeleteArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {
     let name = arguments.name.get();
     JobsAtStake::new(client).of_removal(Scope::of_stream(name), LogPosition::End).await;
+    warn_of_tables_behind(client, name).await;
     arguments.confirmation.confirm(&format!("delete stream `{name}` and every message in it"))?;
     client.delete_stream(name).await?;
     report(name, "deleted", output)
+}
+
+/// No failure stops the deletion. Older servers have no tables.
+async fn warn_of_tables_behind(client: &Client, stream: &str) {
+    for table in client.list_tables().await.unwrap_or_default() {
+        if let Some(lag @ 1..) = table.lag.filter(|_| table.stream == stream) {
+            failure::warn(&format!("the table `{}` still lacks {lag} of the messages in `{stream}`", table.name));
+        }
+    }
 }
 
 pub(super) async fn pause(arguments: PauseArguments, client: &Client, output: &mut Output) -> Result<(), Failure> {

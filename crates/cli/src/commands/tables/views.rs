@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use liftbridge_client::{Table, TableDescription};
+use liftbridge_client::{AccessMode, Table, TableDescription};
 use liftbridge_types::{Timestamp, readable_size};
 use serde::Serialize;
 
@@ -31,6 +31,7 @@ pub(super) struct TableView {
     files: Option<u64>,
     bytes: Option<u64>,
     undecoded_rows: Option<u64>,
+    rows_with_rest: Option<u64>,
     missed_offsets: Option<u64>,
     reused_offsets: Option<u64>,
     metadata_location: Option<String>,
@@ -106,6 +107,7 @@ impl TableView {
             files: contents.map(|it| it.files),
             bytes: contents.map(|it| it.bytes),
             undecoded_rows: contents.map(|it| it.undecoded_rows),
+            rows_with_rest: contents.map(|it| it.rows_with_rest),
             missed_offsets: contents.map(|it| it.missed_offsets),
             reused_offsets: contents.map(|it| it.reused_offsets),
             metadata_location: contents.map(|it| it.metadata_location.clone()),
@@ -147,6 +149,7 @@ impl TableView {
             ("files", Some(format!("{}, with {}", or_unknown(self.files), or_unknown(self.bytes.map(readable_size))))),
             ("lag", Some(format!("{} messages", or_unknown(self.lag)))),
             ("undecoded", if_any(self.undecoded_rows, "rows have an `_error`")),
+            ("rest", if_any(self.rows_with_rest, "rows have values in `_rest` that fit no column")),
             ("missed", if_any(self.missed_offsets, "offsets were skipped, or removed before the table read them")),
             (
                 "reused",
@@ -181,7 +184,7 @@ impl DescriptionView {
         }
     }
 
-    pub(super) fn text(&self) -> String {
+    pub(super) fn text(&self, mode: AccessMode) -> String {
         let columns = match &self.columns_trouble {
             Some(trouble) => printable(&format!("The columns are unknown: {trouble}")),
             None => {
@@ -191,22 +194,24 @@ impl DescriptionView {
         let partition_cells =
             |it: &PartitionView| vec![it.partition.to_string(), it.next_offset.to_string(), or_unknown(it.lag)];
         let partitions = table(&["PARTITION", "NEXT OFFSET", "LAG"], self.partitions.iter().map(partition_cells));
-        [self.table.facts(), columns, partitions, self.connection_lines()].join("\n\n")
+        [self.table.facts(), columns, partitions, self.connection_lines(mode)].join("\n\n")
     }
 
-    /// The lines for each reader. A table has an owner if its cluster has users.
-    fn connection_lines(&self) -> String {
+    /// The lines for each reader.
+    fn connection_lines(&self, mode: AccessMode) -> String {
         let Some(catalog) = self.catalog.as_deref().map(printable) else {
             return "The catalog is off on this server: set `http.api: on`.".to_owned();
         };
         let name = &self.table.name;
-        let [duckdb, python, spark] = match self.table.owner {
-            Some(_) => [
+        let has_users = mode == AccessMode::Enforce || self.table.owner.is_some();
+        let [duckdb, python, spark] = if has_users {
+            [
                 "CLIENT_ID 'USER', CLIENT_SECRET 'PASSWORD'",
                 r#", credential="USER:PASSWORD""#,
                 " --conf spark.sql.catalog.lb.credential=USER:PASSWORD",
-            ],
-            None => ["AUTHORIZATION_TYPE 'none'", "", ""],
+            ]
+        } else {
+            ["AUTHORIZATION_TYPE 'none'", "", ""]
         };
         format!(
             "DuckDB:

@@ -48,6 +48,7 @@ const TABLES = [
 
 const LOSSES = [
   number("Rows with an error", "undecoded_rows"),
+  number("Rows with values in _rest", "rows_with_rest"),
   number("Missed offsets", "missed_offsets"),
   number("Reused offsets", "reused_offsets"),
 ];

@@ -196,20 +196,18 @@ def test_an_adopted_table_continues_the_newest_snapshot_that_is_whole(server, ne
     assert numbers(heir) == [1, 2]
 
 
-def test_a_table_without_its_folder_is_not_adopted_as_an_empty_one(server, new_server, folder, tmp_path):
+def test_a_table_without_its_folder_is_not_adopted_as_an_empty_one(server, new_server, folder):
     send(server, [1])
     create(server)
     cluster_id = caught_up(server)["metadata_location"].split("/")[3]
     server.admin("backup", "create", "first")
     server.stop()
-    tables = Path(folder.url.removeprefix("file://")) / cluster_id / "tables"
-    away = tables.rename(tmp_path / "away")
+    for name in of_tables(folder):
+        folder.remove(name)
     heir = new_server(folder, "heir")
-    heir.admin("restore", "--from", folder.url, "--cluster", cluster_id, "--backup", "first", "--yes", "--adopt")
-    assert "the store does not have its folder" in trouble(heir)
-    away.rename(tables)
-    caught_up(heir)
-    assert numbers(heir) == [1]
+    told = heir.admin("restore", "--from", folder.url, "--cluster", cluster_id, "--backup", "first", "--yes", "--adopt")
+    assert b"the store does not have its folder" in told
+    assert heir.shown("tables", "list") == {"tables": []}
 
 
 def test_a_server_that_is_set_back_to_a_copy_of_its_disk_keeps_the_later_rows(server, folder, tmp_path):

@@ -91,7 +91,6 @@ pub(crate) async fn run(
     table: Arc<Table>,
     mut backlogs: Vec<Backlog>,
 ) -> Result<Outcome, Trouble> {
-    tenure.stuck.arrange(&mut backlogs, |backlog| backlog.partition);
     let shared = Arc::clone(&tenure.shared);
     let reader = shared.broker.tables().reader_for(&table).await?;
     let delay = tenure.quota_wait.left(shared.uptime(), reader.count(&[]));
@@ -99,6 +98,7 @@ pub(crate) async fn run(
         return Ok(Outcome { is_cut_short: true, delay, trouble: tenure.stuck.trouble(), has_files_to_join: false });
     }
     tenure.quota_wait.end();
+    tenure.stuck.arrange(&mut backlogs, |backlog| backlog.partition);
     let draft = tenure.draft(Arc::clone(&table)).await?;
     let state_before = draft.state.clone();
 

@@ -73,13 +73,6 @@ impl Tenure {
                 last_epoch = last_epoch.max(stored.last().map_or(0, |newest| newest.epoch));
                 let later = objects.newest_complete(&stored).await?.filter(|found| Some(*found) > in_place_of);
                 inherited = later.map(|metadata| Inherited { metadata, in_place_of });
-                // Only a table that has never had a commit still has the skips to its first offsets.
-                if inherited.is_none() && in_place_of.is_none() && table.skips.is_empty() {
-                    return Err(Trouble(format!(
-                        "the store does not have its folder {}: copy that there, or delete the table",
-                        table.location
-                    )));
-                }
             }
         }
         let epoch = last_epoch.saturating_add(1);

@@ -1,6 +1,6 @@
 //! Restores Iceberg tables. A backup has their definitions, but not their files.
 
-use liftbridge_metadata_raft::{Table, TableProgress};
+use liftbridge_metadata_raft::{Table, TableObjectKind, TableProgress};
 use liftbridge_types::{Offset, PartitionId, StreamId};
 
 use super::plan::{Plan, Planned};
@@ -41,6 +41,13 @@ impl TableCalls<'_> {
         // The archive may have been copied to another store since.
         if let Some(moved) = plan.locations.iter().find(|location| location.id() == old.archive.id()) {
             table.archive = moved.clone();
+        }
+        // A writer would take an empty folder for that of a new table. A failed listing must not cost the table,
+        // because a restore cannot be repeated.
+        let listing = self.folder_of(&table)?.objects().await;
+        let is_empty = listing.is_ok_and(|objects| objects.iter().all(|it| it.kind != TableObjectKind::Metadata));
+        if is_empty && old.metadata().is_some() {
+            return Err(TableError::Refused(format!("the store does not have its folder {}", old.location)));
         }
         match restored {
             Some((Planned { stream, .. }, id)) => {

@@ -65,6 +65,13 @@ impl Links {
         let Some(theirs) = cluster.streams.iter().find(|it| it.name == source.stream).cloned() else {
             return Err(LinkRefusal::SourceGone.because("its source is gone, and this may be the last copy"));
         };
+        // A switch that is given up leaves two mirrors for a while. With a reset of each, no copy would be left.
+        if theirs.source_cluster == self.broker.cluster_id() {
+            return Err(LinkRefusal::SourceIsMirror.because(
+                "both clusters mirror each other, and this may be the last copy. Unless a switch is under way, first run \
+                 `links takeover` in the one that is not behind",
+            ));
+        }
         // Strays that are not listed yet would be deleted unsaved. With a source that was created again, the logs are
         // never compared.
         if theirs.identity == stream.stored.identity {

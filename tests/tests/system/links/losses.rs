@@ -145,3 +145,21 @@ async fn missed_messages_and_all_partitions_of_a_recreated_source_count() {
     assert_eq!(question(&us).await.count, Some(5));
     assert_eq!(take_over(&us).await.count, Some(5));
 }
+
+#[tokio::test]
+async fn two_mirrors_of_each_other_are_not_reset_before_one_has_taken_over() {
+    let (eu, us) = mirrored("").await;
+    eu.link("us", &us).await;
+    eu.publish("orders", "a").await;
+    us.until_values("orders", "a").await;
+    eu.run("streams delete orders --yes").await;
+    eu.run("links mirror us orders").await;
+    for site in [&eu, &us] {
+        site.until_state("orders", "no-writer").await;
+        site.assert_refuses("links reset orders --yes", "both clusters mirror each other").await;
+    }
+    us.run("links takeover orders --yes").await;
+    us.until_state("orders", "writable").await;
+    eu.run("links reset orders --yes").await;
+    eu.until_values("orders", "a").await;
+}

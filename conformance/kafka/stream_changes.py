@@ -58,7 +58,7 @@ OTHER_COMMANDS = {
     *["streams alter", "partitions assign", "cluster moves cancel"],
     *["streams describe", "subscribe", "export", "partitions explain", "partitions producers", "bench subscribe"],
     *["groups lag", "groups seek", "groups delete", "queues seek", "cursors get", "cursors set", "cursors delete"],
-    *["acl add", "acl remove", "acl list", "archive verify", "import", "bridge"],
+    *["acl add", "acl remove", "acl list", "archive verify", "import", "bridge", "tables create"],
     *["log dump", "log verify", "log stats", "log export", "log repair"],
     # It changes a stream only by the call of `publish`, which is tried above.
     "streams delete-key",
@@ -142,7 +142,7 @@ def by_routes(server, stream: str) -> Iterator[Attempt]:
             for method in paths[path]
             if method not in {"get", "head", "parameters"}
         }
-        others = {route for route in routes if re.search("/v1/((groups|queues|auth)/|moves|balancing)", route)}
+        others = {route for route in routes if re.search("/v1/((groups|queues|auth)/|moves|balancing|tables)", route)}
         assert routes == others | set(requests), "these routes are not tried"
         for route, variants in requests.items():
             method, path = route.split()

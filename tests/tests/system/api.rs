@@ -17,7 +17,7 @@ mod subscribe;
 mod time_to_live;
 
 use liftbridge_tests::api::{Client, connect};
-use liftbridge_tests::server::Server;
+use liftbridge_tests::server::{Options, Server};
 use tempfile::TempDir;
 
 /// A server of one test's own, with a client.
@@ -29,8 +29,12 @@ struct Fixture {
 
 impl Fixture {
     async fn start() -> Self {
+        Self::start_with(&Options::default()).await
+    }
+
+    async fn start_with(options: &Options) -> Self {
         let data = TempDir::new().expect("a temporary directory");
-        let server = Server::start(&data.path().join("data")).await;
+        let server = Server::start_with(&data.path().join("data"), options).await;
         Self { client: connect(&server).await, server, _data: data }
     }
 }

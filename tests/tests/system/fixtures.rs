@@ -297,7 +297,17 @@ async fn the_broken_links_former_passwords_and_overlaps_of_level_24_can_be_read(
     let server = Server::start_with(&data, &options).await;
     for (user, password) in [("ada", "ada-third-password\n"), ("bob", "bob-fourth-password\n")] {
         std::fs::write(&file, password).unwrap();
-        admin(&server, &["whoami", "--user", user, "--password-file", file.to_str().unwrap()]).await.succeeded();
+        // The server sends its clients away for a moment when it finds the four others unreachable.
+        let answered = async {
+            loop {
+                let ran = admin(&server, &["whoami", "--user", user, "--password-file", file.to_str().unwrap()]).await;
+                if !ran.stderr.contains("Unavailable") {
+                    return ran;
+                }
+                next_check().await;
+            }
+        };
+        within("an answer to the login", answered).await.succeeded();
     }
     server.stop().await;
 

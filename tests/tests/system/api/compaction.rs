@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use liftbridge_tests::api::{Client, Pipeline, connect, offsets, open, publish, read_committed, stream, values, wire};
-use liftbridge_tests::server::{Server, within};
+use liftbridge_tests::server::{Options, Server, within};
 use tonic::Code;
 
 use super::Fixture;
@@ -34,7 +34,8 @@ async fn compacted_to(client: &mut Client, expected: &[i64]) {
 
 #[tokio::test]
 async fn the_newest_message_of_each_key_stays_while_it_is_read_and_after_a_restart() {
-    let mut fixture = Fixture::start().await;
+    // After a compaction in the middle of the publishes, too few files might be new for another one.
+    let mut fixture = Fixture::start_with(&Options::default().with_config("streams.compact.max.lag: 1s")).await;
     let request = wire::CreateStreamRequest {
         compact_enabled: Some(wire::NullableBool { value: true }),
         cleaner_interval: Some(wire::NullableInt64 { value: 1000 }),

@@ -171,9 +171,10 @@ fn each_planted_fault_breaks_its_rule() {
             let output = run_one("cluster", seed, 0, &["--fault", fault]);
             !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(expected)
         };
-        // Unreported links move leaderships only in some outages, and the seed chooses the outage.
-        let seeds = if fault == "UnreportedLinks" { 6..=20 } else { 1..=1 };
-        assert!(seeds.clone().any(is_caught), "{fault} is not caught in the seeds {seeds:?}");
+        // Unreported links move leaderships in few outages: about one seed in 150 chooses such an outage. After a
+        // change of the servers, look for another one with the simulator's optimised build.
+        let seed = if fault == "UnreportedLinks" { 154 } else { 1 };
+        assert!(is_caught(seed), "{fault} is not caught in the seed {seed}");
     }
     // Without a fault, the same seed passes the test of a wrong clock and wrong defaults.
     assert_eq!(check_steps("cluster", 1, 1, 0).count("restarts with the worst defaults and a wrong clock"), 1);

@@ -298,16 +298,9 @@ async fn the_broken_links_former_passwords_and_overlaps_of_level_24_can_be_read(
     for (user, password) in [("ada", "ada-third-password\n"), ("bob", "bob-fourth-password\n")] {
         std::fs::write(&file, password).unwrap();
         // The server sends its clients away for a moment when it finds the four others unreachable.
-        let answered = async {
-            loop {
-                let ran = admin(&server, &["whoami", "--user", user, "--password-file", file.to_str().unwrap()]).await;
-                if !ran.stderr.contains("Unavailable") {
-                    return ran;
-                }
-                next_check().await;
-            }
-        };
-        within("an answer to the login", answered).await.succeeded();
+        let log_in =
+            async || admin(&server, &["whoami", "--user", user, "--password-file", file.to_str().unwrap()]).await;
+        crate::links::until(log_in, |ran| !ran.stderr.contains("Unavailable")).await.succeeded();
     }
     server.stop().await;
 

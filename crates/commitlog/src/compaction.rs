@@ -9,6 +9,9 @@
 //! 4. The log replaces the old files with the new one
 //!    ([`CommitLog::take_compacted`](crate::CommitLog::take_compacted)).
 //!
+//! A pass of [`CommitLog::begin_removal`](crate::CommitLog::begin_removal) has only the last two steps, because its
+//! caller names the records that go. The first two of the rules below do not apply to it.
+//!
 //! These rules hold even if a crash interrupts a pass:
 //! - A record with a key is removed only when a newer record of the key is committed and durable. The newest record
 //!   of each key stays, even if its value is empty. Only the caller can
@@ -117,6 +120,8 @@ pub struct Compaction {
     /// See [`Compaction::keep_only_stamps_of`].
     pub(crate) needed_stamps: Option<Vec<Range<Offset>>>,
     pub(crate) decisions: Decisions,
+    /// If set, exactly the records at these offsets go, and keys do not count. Ascending and without overlap.
+    pub(crate) removed: Option<Vec<Range<Offset>>>,
 }
 
 /// Limits for the files that the pass writes.
@@ -188,6 +193,12 @@ impl Compaction {
         self.totals
     }
 
+    /// Whether the pass has rewritten all segments that it has come to. It leaves those that are damaged, that the disk
+    /// has no room for, or that the log has changed meanwhile.
+    pub fn has_left_nothing(&self) -> bool {
+        self.left_from.is_none() && !self.is_outdated
+    }
+
     fn go_on(&mut self, watch: &mut Watch<'_>) -> Result<(), CompactionError> {
         watch.workbench.check_open()?;
         if self.surveyed_end.is_none() {
@@ -233,6 +244,7 @@ impl Compaction {
                 compared_end,
                 needed_stamps,
                 decisions: &self.decisions,
+                removed: self.removed.as_deref(),
             };
             if !rewrite.add(&segment, &rule, watch)? {
                 self.totals.damaged_segments += 1;
@@ -258,7 +270,7 @@ impl Compaction {
 
     /// Every record before this offset was compared with older ones. Only true once the log has taken all results.
     pub(crate) fn compacted_end(&self) -> Option<Offset> {
-        let ready_end = self.ready_end()?;
+        let ready_end = self.ready_end().filter(|_| self.removed.is_none())?;
         self.surveyed_end.filter(|_| !self.is_outdated).map(|end| end.min(ready_end))
     }
 

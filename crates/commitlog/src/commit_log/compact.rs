@@ -12,6 +12,7 @@
 //! two old segments, so no record is missing in between. The newest record of every key exists at every point of the
 //! change.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use liftbridge_types::{Offset, Timestamp};
@@ -20,6 +21,7 @@ use super::CommitLog;
 use crate::compaction::decisions::Decisions;
 use crate::compaction::newest_keys::NewestKeys;
 use crate::compaction::plan::{Plan, SegmentFacts, plan, ready};
+use crate::compaction::rewrite::overlaps;
 use crate::compaction::workbench::Workbench;
 use crate::compaction::{CompactedSegment, Compaction, CompactionTotals, OutputLimits};
 use crate::error::{AppendError, LogError};
@@ -29,6 +31,8 @@ use crate::segment::Segment;
 use crate::small_file;
 use crate::stored_times::stored_times;
 
+/// A removal merges a segment of at most this size with its neighbours, even if it loses no record.
+const SMALL_SEGMENT_BYTES: u64 = 1024 * 1024;
 /// The file with the offset before which every record was compared with older ones. Its magic is stored on disk:
 /// never reuse it.
 pub(crate) const COMPACTED_END: OffsetNote = OffsetNote { name: file_names::COMPACTED_END, magic: *b"LBC\x01" };
@@ -49,7 +53,7 @@ impl CommitLog {
     /// `high_watermark`, only the newest of each key stays. This call does no work on files yet.
     pub fn begin_compaction(&mut self, now: Timestamp, high_watermark: Offset) -> Option<Compaction> {
         let mut options = self.options.compaction?;
-        if self.failed.is_some() || self.workbench.strong_count() > 0 || self.remove_merged().is_err() {
+        if !self.may_begin_pass() {
             return None;
         }
         let segments = self.shared.segments();
@@ -74,25 +78,78 @@ impl CommitLog {
         let for_tombstones = has_tombstones.then_some(Plan { segment_count: ready.len(), dirty_from });
         let Plan { segment_count, dirty_from } =
             plan(&facts, &options, dirty_from, now, committed).or(for_tombstones)?;
+        let mut pass = self.new_pass(segments.to_vec(), now);
+        pass.stored_times = times;
+        pass.ready_count = segment_count;
+        pass.dirty = dirty_from..committed;
+        pass.keys = NewestKeys::new(options.keys_bytes_max, dirty_from);
+        pass.tombstones_end = tombstones_end;
+        pass.limits.merged_age_max = options.merged_age_max;
+        Some(pass)
+    }
+
+    /// Begins a pass that removes the records at these offsets and no others, whatever their keys are. It needs no
+    /// [`LogOptions::compaction`](crate::LogOptions::compaction), and is run like a pass of
+    /// [`Self::begin_compaction`]. The ranges must not overlap each other.
+    ///
+    /// It rewrites only sealed segments that end at or below `high_watermark`: see [`Self::seal_segment`]. `None` if
+    /// none of those has such an offset, or another pass is running.
+    pub fn begin_removal(&mut self, mut offsets: Vec<Range<Offset>>, high_watermark: Offset) -> Option<Compaction> {
+        if !self.may_begin_pass() {
+            return None;
+        }
+        offsets.sort_unstable_by_key(|offsets| offsets.start);
+        let committed = self.decided_ends(high_watermark).decided_end.min(self.durable_end());
+        let segments = self.shared.segments();
+        let (_, sealed) = segments.split_last()?;
+        let ready = Vec::from_iter(sealed.iter().take_while(|segment| segment.end() <= committed));
+        let loses_records = |segment: &&Arc<Segment>| overlaps(&offsets, &(segment.base()..segment.end()));
+        if !ready.iter().any(loses_records) {
+            return None;
+        }
+        let is_wanted = |segment: &&Arc<Segment>| loses_records(segment) || segment.log_bytes() <= SMALL_SEGMENT_BYTES;
+        let neighbours = ready.chunk_by(|one, next| is_wanted(one) && is_wanted(next));
+        let chosen = neighbours.filter(|run| run.len() > 1 || run.iter().any(loses_records)).flatten();
+        let mut pass = self.new_pass(chosen.copied().cloned().collect(), Timestamp::MIN);
+        pass.surveyed_end = Some(committed);
+        pass.removed = Some(offsets);
+        Some(pass)
+    }
+
+    /// Seals the newest segment, so that a pass can rewrite it. Does nothing if it is empty.
+    ///
+    /// # Errors
+    /// When the storage fails. After a [`LogError::shortage`] the log stays usable.
+    pub fn seal_segment(&mut self) -> Result<(), AppendError> {
+        self.check_usable()?;
+        if self.shared.segments().last().is_some_and(|newest| newest.log_bytes() > 0) { self.roll() } else { Ok(()) }
+    }
+
+    fn may_begin_pass(&mut self) -> bool {
+        self.failed.is_none() && self.workbench.strong_count() == 0 && self.remove_merged().is_ok()
+    }
+
+    /// A pass that may rewrite all of these segments, and has no record to remove yet.
+    fn new_pass(&mut self, segments: Vec<Arc<Segment>>, now: Timestamp) -> Compaction {
         let workbench = Arc::<Workbench>::default();
         self.workbench = Arc::downgrade(&workbench);
-        Some(Compaction {
+        Compaction {
             storage: Arc::clone(&self.shared.storage),
             workbench,
-            segments: segments.to_vec(),
-            stored_times: times,
-            ready_count: segment_count,
-            dirty: dirty_from..committed,
-            keys: NewestKeys::new(options.keys_bytes_max, dirty_from),
+            ready_count: segments.len(),
+            segments,
+            stored_times: Vec::new(),
+            dirty: Range::default(),
+            keys: NewestKeys::new(0, Offset::ZERO),
             now,
             log_start: self.log_start(),
-            tombstones_end,
+            tombstones_end: Offset::ZERO,
             surveyed_end: None,
             unread_from: None,
             next: 0,
             limits: OutputLimits {
                 segment_bytes_max: self.options.segment_bytes_max,
-                merged_age_max: options.merged_age_max,
+                merged_age_max: self.options.segment_age_max,
                 index_interval_bytes: self.options.index_interval_bytes,
             },
             done: None,
@@ -102,7 +159,8 @@ impl CommitLog {
             totals: CompactionTotals::default(),
             needed_stamps: None,
             decisions: Decisions::of(self.view()),
-        })
+            removed: None,
+        }
     }
 
     /// Puts the result of a run of `compaction` in place, with a few syncs. Returns whether there may be more to do.
@@ -115,6 +173,7 @@ impl CommitLog {
         self.check_usable()?;
         let is_own = std::ptr::eq(self.workbench.as_ptr(), Arc::as_ptr(&compaction.workbench));
         if !is_own || compaction.workbench.check_open().is_err() {
+            compaction.is_outdated = true;
             return Ok(false);
         }
         let Some(done) = compaction.done.take() else {

@@ -54,6 +54,8 @@ pub(crate) struct Rule<'a> {
     /// The offsets whose stamps have to stay, ascending and without overlap. `None` = all.
     pub(crate) needed_stamps: Option<&'a [Range<Offset>]>,
     pub(crate) decisions: &'a Decisions,
+    /// If set, only these offsets decide. Ascending and without overlap.
+    pub(crate) removed: Option<&'a [Range<Offset>]>,
 }
 
 impl Rule<'_> {
@@ -64,13 +66,13 @@ impl Rule<'_> {
     }
 
     fn needs_stamp(&self, batch: &BatchHeader) -> bool {
-        self.needed_stamps.is_none_or(|needed| {
-            let next = needed.get(needed.partition_point(|offsets| offsets.end <= batch.base_offset));
-            next.is_some_and(|offsets| offsets.start < batch.end_offset())
-        })
+        self.needed_stamps.is_none_or(|needed| overlaps(needed, &(batch.base_offset..batch.end_offset())))
     }
 
     fn fate(&self, batch: &BatchHeader, offset: Offset, record: &RecordParts<'_>) -> Fate {
+        if let Some(removed) = self.removed {
+            return if overlaps(removed, &(offset..offset.next())) { Fate::Goes } else { Fate::Stays };
+        }
         let has_expired = || batch.may_expire && record.has_expired(self.append_time(batch, record), self.now);
         match record.key {
             Some(key) if self.keys.is_replaced(key, offset) => Fate::Goes,
@@ -84,6 +86,9 @@ impl Rule<'_> {
 
     /// Whether a record of a Kafka producer stays. Such records do not expire.
     fn keeps_kafka(&self, offset: Offset, record: &KafkaRecord<'_>) -> bool {
+        if let Some(removed) = self.removed {
+            return !overlaps(removed, &(offset..offset.next()));
+        }
         let is_spent_tombstone = record.value.is_none() && offset < self.tombstones_end;
         !record.key.is_some_and(|key| is_spent_tombstone || self.keys.is_replaced(key, offset))
     }
@@ -94,6 +99,12 @@ impl Rule<'_> {
         let time = Timestamp::from_nanos(batch.append_time.as_nanos().saturating_add(record.time_delta));
         Timestamp::from_nanos(stored_times.of(time).as_nanos().saturating_sub(record.time_delta))
     }
+}
+
+/// Whether one of these ranges has some of the `offsets`. They are ascending and do not overlap each other.
+pub(crate) fn overlaps(ranges: &[Range<Offset>], offsets: &Range<Offset>) -> bool {
+    let next = ranges.get(ranges.partition_point(|range| range.end <= offsets.start));
+    next.is_some_and(|range| range.start < offsets.end)
 }
 
 /// Whether the record is a copy of a Kafka record without a value.
@@ -147,6 +158,7 @@ impl<'a> Rewrite<'a> {
         let Some(first) = self.replaced.first() else { return true };
         let bytes_max = self.limits.segment_bytes_max.min(u64::from(u32::MAX));
         self.replaced.len() < MERGED_SEGMENTS_MAX
+            && self.replaced.last().is_some_and(|last| last.end() == segment.base())
             && segment.key().is_some() == first.key().is_some()
             && self.bytes + segment.log_bytes() <= bytes_max
             && segment.end().since(first.base()) <= OFFSETS_IN_SEGMENT_MAX

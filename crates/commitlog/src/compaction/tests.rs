@@ -1,5 +1,6 @@
 mod expiring;
 mod histories;
+mod removals;
 mod tombstones;
 
 use std::collections::BTreeSet;

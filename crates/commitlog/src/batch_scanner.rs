@@ -72,8 +72,18 @@ pub(crate) struct BatchScanner<'a> {
     newest_epoch: LeaderEpoch,
     window_bytes: u64,
     window: Window,
-    /// Whether unreadable places of the medium are returned as errors instead of damage.
-    refuses_loss: bool,
+    reading: Reading,
+}
+
+/// What a scanner does about bytes that it cannot get.
+#[derive(Clone, Copy, Debug)]
+enum Reading {
+    /// Unreadable places of the medium are damage.
+    OverLoss,
+    /// They are errors.
+    RefusingLoss,
+    /// All that is not cached is an error.
+    OnlyFromCache,
 }
 
 impl<'a> BatchScanner<'a> {
@@ -94,13 +104,19 @@ impl<'a> BatchScanner<'a> {
             newest_epoch: LeaderEpoch::default(),
             window_bytes: WINDOW_BYTES,
             window: Window::default(),
-            refuses_loss: false,
+            reading: Reading::OverLoss,
         }
     }
 
     /// Makes unreadable places of the medium an error. For callers that may cut off bytes that do not verify.
     pub(crate) fn refusing_loss(mut self) -> Self {
-        self.refuses_loss = true;
+        self.reading = Reading::RefusingLoss;
+        self
+    }
+
+    /// Makes it fail instead of waiting for the medium.
+    pub(crate) fn only_from_cache(mut self) -> Self {
+        self.reading = Reading::OnlyFromCache;
         self
     }
 
@@ -258,9 +274,15 @@ impl<'a> BatchScanner<'a> {
 
     fn load(&mut self, position: u64, end: u64) -> Result<(), LogError> {
         let stop = end.max(position.saturating_add(self.window_bytes)).min(self.limit);
-        let loaded = self.window.load(position, stop, self.limit, |buffer, from| match self.refuses_loss {
-            true => self.file.read_at(buffer, from),
-            false => read_over(self.file, buffer, from),
+        let loaded = self.window.load(position, stop, self.limit, |buffer, from| match self.reading {
+            Reading::OverLoss => read_over(self.file, buffer, from),
+            Reading::RefusingLoss => self.file.read_at(buffer, from),
+            Reading::OnlyFromCache => {
+                // The buffer has whole blocks, and the file may end within the last one.
+                let length = buffer.len().min(to_usize(self.limit.saturating_sub(from)));
+                let is_cached = self.file.read_if_cached(&mut buffer[..length], from);
+                is_cached.then_some(length).ok_or_else(|| std::io::ErrorKind::WouldBlock.into())
+            }
         });
         loaded.map_err(|e| LogError::new("read", self.file_name, e))
     }

@@ -94,6 +94,7 @@ mod leader_epochs;
 mod log_lock;
 mod log_records;
 mod offset_note;
+mod open_segment;
 mod options;
 mod parked_log;
 mod paths_to;
@@ -147,6 +148,7 @@ pub use liftbridge_types::{
 };
 pub use log_lock::LogLock;
 pub use log_records::LogRecords;
+pub use open_segment::OpenSegment;
 pub use options::{CompactionOptions, LimitRule, LogOptions, RemovalRules, RetentionLimits};
 pub use parked_log::LogEnds;
 pub use paths_to::paths_to;

@@ -9,7 +9,7 @@ mod system;
 
 pub(crate) use system::{
     DEVICE_ERROR, NO_LOCKS_ERRORS, OUT_OF_DESCRIPTORS_ERRORS, check_supported, disk_space, drop_cache, file_id,
-    open_uncached, punch_hole, read_at, stop_bypassing_cache, write_vectored_at,
+    open_uncached, punch_hole, read_at, read_if_cached, stop_bypassing_cache, write_vectored_at,
 };
 
 /// Tells one file from all others on a machine, by whichever path it is reached.

@@ -10,6 +10,7 @@ use liftbridge_types::{Offset, Timestamp};
 use crate::batch::Batch;
 use crate::batch_scanner::{BatchScanner, Scanned};
 use crate::error::ReadError;
+use crate::open_segment::OpenSegment;
 use crate::reverse_reader::ReverseReader;
 use crate::segment::Segment;
 use crate::shared::{Segments, Shared, segment_for};
@@ -72,6 +73,16 @@ impl LogView {
     /// A reader that starts at `start`, or at the oldest remaining record if that is later.
     pub fn reader(&self, start: Offset) -> ForwardReader {
         ForwardReader { shared: self.shared.clone(), next: start, place: None, decrypts: true }
+    }
+
+    /// Opens the segment with this offset for reads of single batches. `None` if that fails. Blocks on file I/O.
+    pub fn open_segment(&self, offset: Offset) -> Option<OpenSegment> {
+        OpenSegment::open(&self.shared, offset)
+    }
+
+    /// Whether the log has this offset in that segment now.
+    pub fn has_in(&self, segment: &OpenSegment, offset: Offset) -> bool {
+        offset >= self.log_start() && segment.is_for(&self.shared, offset)
     }
 
     /// The same for a caller that needs only headers, and so no key.

@@ -294,6 +294,14 @@ impl Segment {
         }
     }
 
+    /// The same without any wait. `None` unless the index is in memory.
+    pub(crate) fn look_up_loaded<R>(&self, find: impl FnOnce(&SegmentIndex) -> R) -> Option<R> {
+        match &*self.index.try_lock()? {
+            IndexSlot::InMemory(index) => Some(find(index)),
+            IndexSlot::OnDisk(weak) => weak.upgrade().map(|index| find(&index)),
+        }
+    }
+
     fn load_index(&self, storage: &dyn Storage) -> Option<SegmentIndex> {
         let content = small_file::read(storage, &file_names::index(self.base), INDEX_BYTES_MAX).ok()??;
         let (index, summary) = SegmentIndex::decode(&content)?;

@@ -176,6 +176,13 @@ pub trait StorageFile: Send + Sync + fmt::Debug {
     /// The error of the medium.
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize>;
 
+    /// Fills `buffer` from `position` if that needs no wait for the medium, because the bytes are cached. Returns
+    /// whether it has.
+    fn read_if_cached(&self, buffer: &mut [u8], position: u64) -> bool {
+        let _ = (buffer, position);
+        false
+    }
+
     /// Makes everything appended so far durable. After an error, the state of all bytes appended since the last
     /// successful sync is unknown. A later success proves nothing about them, because the kernel may have dropped
     /// their pages.

@@ -119,6 +119,10 @@ impl StorageFile for Watched<dyn StorageFile> {
         self.inner.read_at(buffer, position)
     }
 
+    fn read_if_cached(&self, buffer: &mut [u8], position: u64) -> bool {
+        self.inner.read_if_cached(buffer, position)
+    }
+
     fn sync(&self) -> io::Result<()> {
         let _open = self.watch.begin(DiskOperation::Sync);
         self.inner.sync()

@@ -144,6 +144,10 @@ impl StorageFile for GuardedFile {
         self.below.read_at(buffer, position)
     }
 
+    fn read_if_cached(&self, buffer: &mut [u8], position: u64) -> bool {
+        self.below.read_if_cached(buffer, position)
+    }
+
     fn sync(&self) -> io::Result<()> {
         let journal = self.journal()?;
         let _syncing = self.syncing.lock();

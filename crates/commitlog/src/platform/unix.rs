@@ -34,6 +34,19 @@ pub(crate) fn read_at(file: &File, buffer: &mut [u8], position: u64) -> io::Resu
     file.read_at(buffer, position)
 }
 
+#[cfg(target_os = "linux")]
+pub(crate) fn read_if_cached(file: &File, buffer: &mut [u8], position: u64) -> bool {
+    let length = buffer.len();
+    let buffers = &mut [io::IoSliceMut::new(buffer)];
+    rustix::io::preadv2(file, buffers, position, rustix::io::ReadWriteFlags::NOWAIT) == Ok(length)
+}
+
+/// Other systems have no such call.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn read_if_cached(_: &File, _: &mut [u8], _: u64) -> bool {
+    false
+}
+
 pub(crate) fn write_vectored_at(file: &File, buffers: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
     Ok(rustix::io::pwritev(file, buffers, position)?)
 }

@@ -27,6 +27,10 @@ pub(crate) fn read_at(_: &File, _: &mut [u8], _: u64) -> io::Result<usize> {
     unsupported()
 }
 
+pub(crate) fn read_if_cached(_: &File, _: &mut [u8], _: u64) -> bool {
+    false
+}
+
 pub(crate) fn write_vectored_at(_: &File, _: &[IoSlice<'_>], _: u64) -> io::Result<usize> {
     unsupported()
 }

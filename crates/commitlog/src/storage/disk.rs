@@ -271,6 +271,10 @@ impl StorageFile for DiskFile {
         Ok(())
     }
 
+    fn read_if_cached(&self, buffer: &mut [u8], position: u64) -> bool {
+        platform::read_if_cached(&self.file, buffer, position)
+    }
+
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         let mut position = position;
         let mut rest = &mut *buffer;

@@ -25,6 +25,8 @@ pub struct Receivers {
     groups: Vec<Vec<Arc<Subscription>>>,
     /// These get a copy, as a subscriber to `>` does. No message is delivered for their sake, or waits for them.
     onlookers: Vec<Arc<Subscription>>,
+    /// So does one member of each of these.
+    onlooking_groups: Vec<Vec<Arc<Subscription>>>,
 }
 
 impl Outlet {
@@ -62,7 +64,7 @@ impl Outlet {
         Receivers {
             each: if group.is_none() { welcome(&route.subscriptions) } else { Vec::new() },
             groups: groups.map(|queue| welcome(&queue.members)).filter(|members| !members.is_empty()).collect(),
-            onlookers: Vec::new(),
+            ..Receivers::default()
         }
     }
 
@@ -78,6 +80,9 @@ impl Outlet {
         for subscription in to.onlookers.iter().filter(|_| is_delivered) {
             self.dispatcher.deliver(subscription, message, None);
         }
+        for members in to.onlooking_groups.iter().filter(|_| is_delivered) {
+            self.dispatcher.deliver_to_one(members, message, None);
+        }
         is_delivered
     }
 
@@ -88,11 +93,11 @@ impl Outlet {
 }
 
 impl Receivers {
-    /// Makes the other subscribers onlookers, and leaves out the other members of groups.
+    /// Makes the other subscribers and groups onlookers, and leaves out the other members of an addressed group.
     fn keep(&mut self, is_addressed: impl Fn(&Subscription) -> bool) {
         self.onlookers.extend(self.each.extract_if(.., |subscription| !is_addressed(subscription)));
+        self.onlooking_groups.extend(self.groups.extract_if(.., |members| !members.iter().any(|it| is_addressed(it))));
         self.groups.iter_mut().for_each(|members| members.retain(|member| is_addressed(member)));
-        self.groups.retain(|members| !members.is_empty());
     }
 
     /// The client of the first one. `None` if there is none.

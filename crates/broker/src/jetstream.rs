@@ -1,6 +1,8 @@
 //! The streams of JetStream's API, as the broker keeps them. The protocol is in `liftbridge-jetstream`, and the queues
 //! behind its consumers are in `queues/consumers`.
 
+mod removing;
+mod retention;
 mod upkeep;
 
 use std::sync::{Arc, Weak};
@@ -9,24 +11,27 @@ use std::time::Duration;
 use bytes::Bytes;
 use liftbridge_auth::Owner;
 use liftbridge_boxed::boxed;
+use liftbridge_commitlog::Record;
 use liftbridge_metadata_raft::{Command, JETSTREAM_LEVEL, LogIndex, Stream, TrimPartition};
-use liftbridge_partition::Partition;
-use liftbridge_subject_index::{NotLoaded, SubjectIndex};
-use liftbridge_types::Timestamp;
-use liftbridge_types::{BrokerId, JetStreamSettings, PartitionId, StreamId};
+use liftbridge_partition::{Partition, ReadClient, ReadContent, ReadFailure, ReadOutcome, WaitingRead};
+use liftbridge_subject_index::{Erasure, NotLoaded, OffsetSet, SubjectIndex};
+use liftbridge_types::{BrokerId, JetStreamSettings, Offset, PartitionId, StreamId, Timestamp};
 use thiserror::Error;
 use tokio::time::{Instant, timeout_at};
 
 use crate::broker::JetStreamCalls;
 use crate::errors::LevelNotReached;
-use crate::jetstream_service::JetStreamService;
+use crate::jetstream_service::{JetStreamService, KeyPage, KeySearch};
 use crate::peers::calls::AskJetStream;
 use crate::streams::Purpose;
 
+pub use removing::Purge;
 pub(crate) use upkeep::keep_indexes;
 
 /// How long a question waits for the index. Its rebuild goes on without the question.
 const INDEX_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long one attempt waits for a message from the archive.
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A stream cannot be asked now. It may be a moment later.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -46,6 +51,17 @@ pub enum IndexEffort {
     Small,
     /// Its time grows with the stream, so it is a job of the compute pool.
     Large,
+}
+
+/// What a log has at an offset.
+#[derive(Debug)]
+pub enum StoredMessage {
+    /// This message. It may have been removed a moment ago.
+    Found(Record),
+    /// Nothing any more.
+    Gone,
+    /// Bytes that cannot be read.
+    Damaged,
 }
 
 impl JetStreamCalls<'_> {
@@ -83,6 +99,16 @@ impl JetStreamCalls<'_> {
     pub fn streams(self) -> Vec<Arc<Stream>> {
         let state = self.node.member.metadata.state();
         state.streams().iter().filter(|it| JetStreamSettings::are_in(&it.overrides.topic_configs)).cloned().collect()
+    }
+
+    /// Lists keys of a bucket. The caller has asked for the right to subscribe to its stream.
+    ///
+    /// # Errors
+    /// When its leader gives no answer.
+    pub async fn list_keys(self, owner: &Owner, search: KeySearch) -> Result<KeyPage, JetStreamUnavailable> {
+        let service = self.node.jetstream_service();
+        let service = service.ok_or_else(|| JetStreamUnavailable::because("the server is starting"))?;
+        service.list_keys(owner, search).await.map_err(JetStreamUnavailable)
     }
 
     /// How far this server has followed the metadata.
@@ -145,8 +171,9 @@ impl JetStreamCalls<'_> {
             let end = timeout_at(deadline, replica.refresh_index()).await.map_err(too_late)?;
             let end = end.map_err(JetStreamUnavailable::because)?;
             let question = Arc::clone(&question);
-            // Another task may have begun the index anew since.
-            let question = move |index: &SubjectIndex| (index.end() >= end).then(|| question(index));
+            // Another task may have begun the index anew since, or given it a removal record.
+            let question =
+                move |index: &SubjectIndex| (index.end() >= end && index.is_settled()).then(|| question(index));
             let began = Instant::now();
             let answer = match effort {
                 IndexEffort::Small => replica.with_index(question).await,
@@ -166,6 +193,48 @@ impl JetStreamCalls<'_> {
             }
             timeout_at(deadline, tokio::task::yield_now()).await.map_err(too_late)?;
         }
+    }
+
+    /// Reads a message that the index has just named. It does so even if a newer one has replaced it since, because a
+    /// reader of a busy key would otherwise never get a value.
+    ///
+    /// # Errors
+    /// When the log cannot be read now.
+    pub async fn read_message(
+        self,
+        stream: StreamId,
+        offset: Offset,
+        owner: Option<&Owner>,
+    ) -> Result<StoredMessage, JetStreamUnavailable> {
+        let replica = self.node.replicas.streams.replica(stream, PartitionId::default());
+        let replica = replica.ok_or_else(|| JetStreamUnavailable::because("its leader is changing"))?;
+        let request = WaitingRead {
+            start: offset,
+            bytes_max: 1,
+            client: ReadClient::Unnamed,
+            owner,
+            content: ReadContent::ForCopy,
+            archive_timeout: ARCHIVE_TIMEOUT,
+        };
+        let batch = match replica.read_if_cached(offset).await {
+            Some(batch) => Some(batch),
+            None => match Box::pin(replica.read_or_wait(request, ())).await {
+                Ok(ReadOutcome::Ready(read, ())) => read.batches.into_iter().next(),
+                Ok(ReadOutcome::Waited) => {
+                    return Err(JetStreamUnavailable::because("it is on its way from the archive"));
+                }
+                Err(ReadFailure::OutOfRange) => return Ok(StoredMessage::Gone),
+                Err(ReadFailure::Damaged(_)) => return Ok(StoredMessage::Damaged),
+                Err(failure) => return Err(JetStreamUnavailable::because(failure)),
+            },
+        };
+        let part = batch.map(|batch| batch.part(&(offset..offset.next()))).transpose();
+        let record = part.map_err(JetStreamUnavailable::because)?.flatten().and_then(|part| part.records().next());
+        let Some(record) = record.transpose().map_err(JetStreamUnavailable::because)? else {
+            return Ok(StoredMessage::Gone);
+        };
+        replica.traffic().went_out(1, liftbridge_partition::record_bytes(&record) as u64);
+        Ok(StoredMessage::Found(record))
     }
 
     #[boxed]
@@ -190,18 +259,30 @@ impl JetStreamCalls<'_> {
         Ok(Arc::clone(replica))
     }
 
-    /// Removes for good what the limits of a stream hide. This server must lead it. Call this before a limit is raised,
-    /// or those messages would return after a restart.
+    /// Removes for good what the limits of a stream have hidden or replaced. This server must lead it. Call this around
+    /// a change of the limits, or those messages would return after a restart.
     ///
     /// # Errors
     /// See [`Self::ask_index`]. Also when the cluster cannot commit the change.
     #[boxed]
-    pub async fn store_start(self, id: StreamId) -> Result<(), JetStreamUnavailable> {
+    pub async fn store_limited(self, id: StreamId) -> Result<(), JetStreamUnavailable> {
+        if self.ask_index(id, None, IndexEffort::Small, |index| Ok(index.unrecorded_bytes() > 0)).await? {
+            self.remove(id, &OffsetSet::default(), Erasure::WhenWorthwhile).await?;
+        }
+        self.store_start(id).await
+    }
+
+    /// The same, but only for the limits of the whole stream.
+    #[boxed]
+    async fn store_start(self, id: StreamId) -> Result<(), JetStreamUnavailable> {
         let deleted = || JetStreamUnavailable::because("the stream is deleted");
         let local = self.node.replicas.streams.get_by_id(id).ok_or_else(deleted)?;
         // The epoch comes first. If the leadership changes while the index is read, the trim is refused.
         let leader_epoch = local.partitions.first().ok_or_else(deleted)?.leader_epoch();
-        let start = self.ask_index(id, None, IndexEffort::Small, |index| Ok(index.start())).await?;
+        let replica = self.leading_replica(id).await?;
+        let certain_start = move |index: &SubjectIndex| Ok((!replica.awaits_repair(index)).then(|| index.start()));
+        let start = self.ask_index(id, None, IndexEffort::Small, certain_start).await?;
+        let start = start.ok_or_else(|| JetStreamUnavailable::because("its log waits for a repair"))?;
         let stream = self.broker.agreed(local.name.as_str()).filter(|stream| stream.id == id);
         // What only the servers write to is trimmed with its source.
         let Some(stream) = stream.filter(|stream| !stream.overrides.topic_configs.has_inflow()) else { return Ok(()) };

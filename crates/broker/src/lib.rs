@@ -81,6 +81,7 @@ mod inbox;
 mod inflows;
 mod jetstream;
 mod jetstream_service;
+mod jetstream_state;
 mod kafka;
 mod link_service;
 mod links;
@@ -149,8 +150,8 @@ pub use follow::TransferPace;
 pub use housekeeping::{CopyStart, CopyingLink, TrackLinkError};
 pub use housekeeping_state::LinkProgress;
 pub use inflows::Copier;
-pub use jetstream::{IndexEffort, JetStreamUnavailable};
-pub use jetstream_service::JetStreamService;
+pub use jetstream::{IndexEffort, JetStreamUnavailable, Purge, StoredMessage};
+pub use jetstream_service::{Bucket, BucketKind, JetStreamService, KeyPage, KeySearch, ListedKey};
 pub use kafka::{AdvertiseError, KafkaNode};
 pub use liftbridge_coordinator::{CoordinatorError, Holdings, SharedTable, SharedTables, TableUse, WARNING_PREFIX};
 pub use liftbridge_groups::cursors::{
@@ -216,8 +217,8 @@ pub use reports::{
 pub use requests::{
     AddPartitions, AlterStream, AppendBatches, BrokerDescription, CreateStream, DeleteStream, DiscardCopies,
     ElectLeader, GroupReader, MoveReplicas, PartitionDescription, PauseStream, PreferLeader, PublishToSubject,
-    ReplicaChange, ReplicationFactor, SetStreamReadonly, Shutdown, StreamDescription, SubjectMessage, Subscribe,
-    TrimPartition, TrimPoint, TrimStream,
+    RemoveMessages, ReplicaChange, ReplicationFactor, SetStreamReadonly, Shutdown, StreamDescription, SubjectMessage,
+    Subscribe, TrimPartition, TrimPoint, TrimStream,
 };
 pub use requests::{Fetch, FetchError, FetchGoal, Fetched, StreamOutline};
 pub use samples::{Chart, ChartPeriod, ChartPoints, ChartSubject, Reader, ReaderFigures, Reading, Sample, StreamRates};

@@ -105,6 +105,15 @@ pub struct TrimStream {
     pub before: LogPosition,
 }
 
+/// Remove some messages of a JetStream stream, wherever they lie in it.
+#[derive(Clone, Debug)]
+pub struct RemoveMessages {
+    /// Its name.
+    pub name: String,
+    /// Which ones, for the audit log.
+    pub selection: String,
+}
+
 /// Make a replica the preferred leader: it leads the partition whenever it can.
 #[derive(Clone, Debug)]
 pub struct PreferLeader {

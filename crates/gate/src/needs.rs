@@ -5,8 +5,9 @@ use liftbridge_broker::{
     AddPartitions, AlterStream, AppendBatches, BeginImport, CancelMoves, ChangeArchive, ChangeKeys, CreateStream,
     CursorName, DeleteStream, DiscardCopies, ElectLeader, Fetch, FetchAssignments, FetchCursor, FinalizeUpgrade,
     ImportBatches, JoinGroup, LeaveGroup, MoveReplicas, PauseStream, PreferLeader, Publish, PublishToSubject,
-    ReleaseNames, RemoveMember, ReplicaChange, ReplicationFactor, ReportCoordinator, Restore, SetBalancing, SetCursor,
-    SetMaintenance, SetStreamReadonly, SubjectMessage, Subscribe, TrimPartition, TrimPoint, TrimStream,
+    ReleaseNames, RemoveMember, RemoveMessages, ReplicaChange, ReplicationFactor, ReportCoordinator, Restore,
+    SetBalancing, SetCursor, SetMaintenance, SetStreamReadonly, SubjectMessage, Subscribe, TrimPartition, TrimPoint,
+    TrimStream,
 };
 use liftbridge_types::{
     JetStreamSettings, LogPosition, SchemaSettings, SettingOverrides, StreamSettings, TimeText, TopicConfigs,
@@ -79,6 +80,7 @@ governed! {
     DeleteStream: DeleteStream on |it| &it.name;
     TrimPartition: TrimPartition on |it| &it.stream;
     TrimStream: TrimPartition on |it| &it.name;
+    RemoveMessages: TrimPartition on |it| &it.name;
     PreferLeader: PreferLeader on |it| &it.stream;
     ElectLeader: ElectLeader on |it| &it.stream;
     DiscardCopies: ElectLeader on |it| &it.stream;
@@ -331,6 +333,7 @@ changes! {
         let before = if it.before == LogPosition::End { "end".to_owned() } else { it.before.to_string() };
         format!("partition={partition} before={before}")
     };
+    RemoveMessages: |it| it.selection.clone();
     PreferLeader: |it| format!("partition={} leader={}", it.partition, it.leader);
     ElectLeader: |it| format!("partition={} leader={}", it.partition, it.leader.as_deref().unwrap_or("any"));
     DiscardCopies: |it| format!("partition={} server={}", it.partition, it.server);

@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use liftbridge_broker::{Broker, JetStreamService, Queue};
+use liftbridge_auth::Owner;
+use liftbridge_broker::{Broker, JetStreamService, KeyPage, KeySearch, Queue};
 use liftbridge_nats::{ApiSession, Subscribers};
 use liftbridge_queues::Exhausted;
 
+use crate::questions::{ListKeys, RemoveFinished};
 use crate::service::Service;
 use crate::session::Session;
 use crate::{advisories, questions, supervisor};
@@ -49,5 +51,23 @@ impl JetStreamService for JetStream {
 
     fn advise<'a>(&'a self, consumer: &'a Queue, exhausted: Vec<Exhausted>) -> BoxFuture<'a, ()> {
         Box::pin(advisories::of_exhausted(&self.service, consumer, exhausted))
+    }
+
+    fn remove_finished<'a>(&'a self, consumer: &'a Queue) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async {
+            let streams = self.service.broker.jetstream();
+            let Some(stream) = consumer.streams.keys().find_map(|name| streams.stream(name.as_str())) else {
+                return Ok(());
+            };
+            let question = RemoveFinished { stream: stream.id.get() };
+            self.service.ask_leader(stream.id, None, &question).await.map_err(|error| error.description)
+        })
+    }
+
+    fn list_keys<'a>(&'a self, owner: &'a Owner, search: KeySearch) -> BoxFuture<'a, Result<KeyPage, String>> {
+        Box::pin(async move {
+            let keys = self.service.ask_leader(search.bucket.stream, Some(owner), &ListKeys::of(search)).await;
+            keys.map(KeyPage::from).map_err(|error| error.description)
+        })
     }
 }

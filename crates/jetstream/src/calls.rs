@@ -3,6 +3,7 @@
 mod consumer_changes;
 mod consumer_views;
 mod messages;
+mod removals;
 mod stream_changes;
 mod stream_views;
 
@@ -39,18 +40,10 @@ pub(crate) struct Calling {
 /// A stream with its configuration.
 struct Stream {
     agreed: Arc<AgreedStream>,
-    config: StreamConfig,
+    config: Arc<StreamConfig>,
 }
 
 impl Stream {
-    fn of(agreed: Arc<AgreedStream>) -> Option<Self> {
-        let mut config = StreamConfig::stored_in(&agreed.overrides)?;
-        // A restore or a link may have given it another name, and an operator other replicas.
-        config.name = agreed.name.as_str().to_owned();
-        config.num_replicas = agreed.replica_count.into();
-        Some(Self { agreed, config })
-    }
-
     fn id(&self) -> StreamId {
         self.agreed.id
     }
@@ -97,6 +90,7 @@ impl Calling {
             Call::StreamDelete(stream) => self.delete_stream(stream).await,
             Call::StreamPurge(stream) => self.purge_stream(stream, request).await,
             Call::MessageGet(stream) => self.get_message(stream, request).await,
+            Call::MessageDelete(stream) => self.delete_message(stream, request).await,
             Call::ConsumerNames(stream) => self.consumer_names(stream, request).await,
             Call::ConsumerList(stream) => self.consumer_list(stream, request).await,
             Call::ConsumerInfo(consumer) => self.consumer_info(consumer).await,
@@ -118,7 +112,12 @@ impl Calling {
     /// The stream with this name, for a client that has this right to it. One without it learns nothing.
     async fn stream_for(&self, action: Action, name: &str) -> Result<Stream, ApiError> {
         self.caller.confirm(&Need::on(action, name)).map_err(refused)?;
-        self.service.broker.jetstream().find_stream(name).await.and_then(Stream::of).ok_or_else(stream_not_found)
+        let agreed = self.service.broker.jetstream().find_stream(name).await;
+        agreed.and_then(|agreed| self.with_config(agreed)).ok_or_else(stream_not_found)
+    }
+
+    fn with_config(&self, agreed: Arc<AgreedStream>) -> Option<Stream> {
+        Some(Stream { config: self.service.stream_configs.of(&agreed)?, agreed })
     }
 
     async fn ask_leader<Q: Question>(&self, stream: StreamId, question: &Q) -> Result<Q::Answer, ApiError> {

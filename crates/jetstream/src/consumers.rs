@@ -57,10 +57,19 @@ pub(crate) enum ConsumerId {
     Memory(u64),
 }
 
+/// Where a new consumer begins.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Start {
+    pub(crate) offset: Offset,
+    /// See [`Consumer::last_per_subject_before`].
+    pub(crate) last_per_subject_before: Offset,
+}
+
 /// The progress of a consumer that has no queue. All of its versions share it.
 #[derive(Debug)]
 pub(crate) struct InMemory {
     number: u64,
+    last_per_subject_before: Offset,
     pub(crate) position: Mutex<Position>,
     /// Held from reading messages until they are sent, so that two clients never get the same ones.
     pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
@@ -97,6 +106,18 @@ impl Consumer {
 
     pub(crate) fn partition(&self) -> StreamPartition {
         StreamPartition { stream: self.stream_id, partition: PartitionId::default() }
+    }
+
+    pub(crate) fn is_queue(&self) -> bool {
+        matches!(self.storage, Storage::Queue(_))
+    }
+
+    /// Of the messages before this offset, it delivers only the last one of each subject. 0 if it leaves out none.
+    pub(crate) fn last_per_subject_before(&self) -> Offset {
+        match &self.storage {
+            Storage::Queue(queue) => queue.settings().last_per_subject_before.unwrap_or_default(),
+            Storage::Memory(memory) => memory.last_per_subject_before,
+        }
     }
 
     pub(crate) fn is_paused_by_operator(&self) -> bool {
@@ -217,10 +238,11 @@ impl Consumers {
     }
 
     /// The progress of a new consumer in memory.
-    pub(crate) fn begin_in_memory(&self, start: Offset) -> Arc<InMemory> {
-        let delivered = Sequences { consumer_seq: 0, stream_seq: start.get() };
+    pub(crate) fn begin_in_memory(&self, start: Start) -> Arc<InMemory> {
+        let delivered = Sequences { consumer_seq: 0, stream_seq: start.offset.get() };
         Arc::new(InMemory {
             number: self.in_memory_count.fetch_add(1, Ordering::Relaxed),
+            last_per_subject_before: start.last_per_subject_before,
             position: Mutex::new(Position { delivered, used_at: Instant::now() }),
             turn: Arc::default(),
             changed: Notify::new(),

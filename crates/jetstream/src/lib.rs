@@ -4,6 +4,8 @@
 //! A JetStream stream is a stream with one partition, and the sequence of a message is its offset plus one. A consumer
 //! that is durable or has acks is the queue `$JS/STREAM/NAME`. Any other consumer lives in the memory of the server
 //! where it was created. Publishing is in `liftbridge-nats`, and the exact limits are in `liftbridge-partition`.
+//! Clients build key-value buckets and object stores from these calls. Only the console's list of keys
+//! knows their layout.
 //!
 //! | module | its job |
 //! |---|---|
@@ -26,6 +28,7 @@ mod questions;
 mod refusals;
 mod service;
 mod session;
+mod stream_configs;
 mod supervisor;
 
 pub use api::JetStream;

@@ -1,8 +1,11 @@
 //! Lets the API ask the leader of a stream, or all servers. Between servers, questions and answers are JSON. So a
 //! later release can add fields, and gets a refusal for a question that an earlier one does not know.
 
+mod of_buckets;
 mod of_consumers;
 mod of_index;
+mod of_messages;
+mod of_removals;
 
 use std::time::Duration;
 
@@ -19,8 +22,11 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::protocol::json;
 use crate::service::Service;
+pub(crate) use of_buckets::ListKeys;
 pub(crate) use of_consumers::{AskClients, CountInMemory, DeleteFromMemory, DescribeInMemory, ListInMemory};
-pub(crate) use of_index::{AskState, Backlog, CountBacklog, Find, PlanPurge, Search, StoreStart, SubjectsPage};
+pub(crate) use of_index::{AskState, Backlog, CountBacklog, Find, KeepLastPerSubject, PlanPurge, Search, SubjectsPage};
+pub(crate) use of_messages::{GetMessage, Got, Message};
+pub(crate) use of_removals::{DeleteMessage, Deletion, PurgeSubjects, RemoveFinished, StoreLimited};
 
 /// For how long a call waits for a leader. Clients wait five seconds for their answer.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(4);
@@ -137,7 +143,13 @@ async fn read_and_answer(service: &Service, question: &[u8]) -> Answered<Value> 
         Find::NAME => answer_as::<Find>(service, envelope).await,
         CountBacklog::NAME => answer_as::<CountBacklog>(service, envelope).await,
         PlanPurge::NAME => answer_as::<PlanPurge>(service, envelope).await,
-        StoreStart::NAME => answer_as::<StoreStart>(service, envelope).await,
+        KeepLastPerSubject::NAME => answer_as::<KeepLastPerSubject>(service, envelope).await,
+        GetMessage::NAME => answer_as::<GetMessage>(service, envelope).await,
+        StoreLimited::NAME => answer_as::<StoreLimited>(service, envelope).await,
+        DeleteMessage::NAME => answer_as::<DeleteMessage>(service, envelope).await,
+        PurgeSubjects::NAME => answer_as::<PurgeSubjects>(service, envelope).await,
+        RemoveFinished::NAME => answer_as::<RemoveFinished>(service, envelope).await,
+        ListKeys::NAME => answer_as::<ListKeys>(service, envelope).await,
         AskClients::NAME => answer_as::<AskClients>(service, envelope).await,
         CountInMemory::NAME => answer_as::<CountInMemory>(service, envelope).await,
         ListInMemory::NAME => answer_as::<ListInMemory>(service, envelope).await,

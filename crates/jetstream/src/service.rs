@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::consumers::Consumers;
 use crate::flow_questions::FlowQuestions;
+use crate::stream_configs::StreamConfigs;
 
 const CALLS_MAX: usize = 4096;
 const CALLS: Purpose = Purpose { label: "jetstream_calls", refusal: "too many calls of JetStream's API are running" };
@@ -24,6 +25,7 @@ pub(crate) struct Service {
     /// `None` on a server without the NATS endpoint. That one only answers the other servers.
     pub(crate) subscribers: Option<Subscribers>,
     pub(crate) consumers: Consumers,
+    pub(crate) stream_configs: StreamConfigs,
     pub(crate) flow_questions: FlowQuestions,
     pub(crate) running_calls: Pool,
     pub(crate) waiting_pulls: Pool,
@@ -38,6 +40,7 @@ impl Service {
             consumers: Consumers::new(broker.clone()),
             broker,
             subscribers,
+            stream_configs: StreamConfigs::default(),
             flow_questions: FlowQuestions::default(),
             running_calls: Pool::of_places(CALLS, CALLS_MAX),
             waiting_pulls: Pool::of_places(PULLS, PULLS_MAX),

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use liftbridge_broker::{AgreedStream, LinkError, LinkRefusal, PositionKind, Positions};
 use liftbridge_metadata_raft::{
     AddPartitions, ChangeLinked, ClusterState, Command, LinkCommand, LinkEntry, LinkVersion, Linked, LinkedPartition,
 };
 use liftbridge_proto::v1::{Gap, PartitionSpan, StoredFeed, StoredLink, StoredPartition, StoredSource, StoredStream};
-use liftbridge_types::{Offset, PartitionId, SettingOverrides, StreamId, Timestamp, matches_name};
+use liftbridge_types::{JetStreamSettings, Offset, PartitionId, SettingOverrides, StreamId, Timestamp, matches_name};
 use prost::Message;
 
 use crate::Links;
@@ -19,6 +20,9 @@ use crate::rules::{gaps, roles};
 
 /// How often a change is made anew because another one came first.
 pub(crate) const ATTEMPTS_MAX: usize = 8;
+/// A link copies no JetStream consumer. For this long, a former mirror with interest retention keeps the messages that
+/// no consumer matches, because its applications may not have moved yet.
+const CONSUMERS_GRACE: Duration = Duration::from_hours(24);
 
 /// A link as it was read from the metadata. A change holds only if `version` is still the present one.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -293,6 +297,8 @@ impl Links {
         self.set_mirror(&mut changes, &stream.stored);
         if stream.stored.mirrored.is_none() && stream.agreed.overrides.topic_configs.is_mirror() {
             self.mark_ids_of_former_mirror(&stream.agreed.overrides, &mut changes);
+            let configs = &stream.agreed.overrides.topic_configs;
+            JetStreamSettings::note_copy(configs, self.local().now().plus(CONSUMERS_GRACE), &mut changes.topic_configs);
         }
         let mut stored = stream.stored.clone();
         self.forget_unlinked_competing_source(&mut stored);

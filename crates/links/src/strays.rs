@@ -214,7 +214,7 @@ impl Links {
         if let Some(reason) = command.remade.get(name) {
             return Ok(vec![left(name, count, reason)]);
         }
-        let is_compacted = self.local().effective_settings(&stream.agreed.overrides).compact_enabled;
+        let is_compacted = self.local().effective_settings(&stream.agreed.overrides).replaces_messages();
         match command.action {
             StrayAction::List => listed(stream, &ranges, command, StrayFate::Kept),
             StrayAction::Discard if name == SCHEMAS.name && command.selection == Selection::Pattern => {

@@ -30,7 +30,7 @@ use crate::state::{
 /// Level 14 adds schemas. Level 15 adds links to other clusters.
 /// Level 16 records lost messages and unclean elections, marks internal streams, and gives queues their owners.
 /// The constant of each later level says what it adds.
-pub const FEATURE_LEVEL: u32 = crate::TABLES_LEVEL;
+pub const FEATURE_LEVEL: u32 = crate::REMOVALS_LEVEL;
 
 /// The feature level from which servers keep MQTT's sessions, and rules can have `{user}` in a subject.
 pub const MQTT_LEVEL: u32 = 22;

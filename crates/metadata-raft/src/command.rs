@@ -39,7 +39,7 @@ pub use archive::{
 pub use balancing::{BALANCING_LEVEL, MoveSelection, PartitionChange, SetBalancing, SetDisk};
 pub use groups::{GROUP_SIZE_MAX, JoinGroup, LeaveGroup, ReportCoordinator};
 pub use housekeeping::{DeclareSettings, HOUSEKEEPING_LEVEL, TombstonesUpdate};
-pub use jetstream::JETSTREAM_LEVEL;
+pub use jetstream::{JETSTREAM_LEVEL, REMOVALS_LEVEL};
 pub use kafka::{AddPartitions, AdvertiseKafka, KAFKA_LEVEL};
 pub use links::{ChangeLinked, FAILOVER_LEVEL, LINK_VERSIONS_LEVEL, LINKS_LEVEL, LinkCommand, LinkVersion};
 pub use network::{NETWORK_LEVEL, ReportUnreachable};

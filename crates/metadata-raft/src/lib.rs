@@ -96,10 +96,10 @@ pub use command::{
     LeaveGroup, LinkCommand, LinkVersion, MarkInternal, Member, MoveLeader, MoveSelection, NETWORK_LEVEL,
     OPERATIONS_LEVEL, OWNERS_LEVEL, OpenProducer, PARTITIONS_PER_STREAM_MAX, PRODUCER_NAMES_MAX, PRODUCERS_LEVEL,
     PartitionChange, PartitionName, PauseStream, PreferLeader, QUEUE_OWNERS_LEVEL, QUEUES_LEVEL, QUEUES_MAX,
-    REPAIRS_LEVEL, RegisterBroker, ReleaseProducerNames, RemoveBroker, ReplicaCount, ReportCoordinator, ReportLoss,
-    ReportUnreachable, ResumeStream, SCHEMAS_LEVEL, SUBJECT_SETTINGS_LEVEL, SetBalancing, SetDisk, SetMaintenance,
-    SetReadonly, SetReplicaCount, TABLES_LEVEL, TABLES_MAX, TRANSACTIONS_LEVEL, TombstonesUpdate, TrimPartition,
-    WriteTable, WriterAction,
+    REMOVALS_LEVEL, REPAIRS_LEVEL, RegisterBroker, ReleaseProducerNames, RemoveBroker, ReplicaCount, ReportCoordinator,
+    ReportLoss, ReportUnreachable, ResumeStream, SCHEMAS_LEVEL, SUBJECT_SETTINGS_LEVEL, SetBalancing, SetDisk,
+    SetMaintenance, SetReadonly, SetReplicaCount, TABLES_LEVEL, TABLES_MAX, TRANSACTIONS_LEVEL, TombstonesUpdate,
+    TrimPartition, WriteTable, WriterAction,
 };
 pub use encryption_at_rest::{EncryptionAtRest, RewrapMetadataError, metadata_keys_in_use};
 pub use framed_file::FramedReadError;

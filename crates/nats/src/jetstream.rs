@@ -11,7 +11,7 @@ use crate::message_sink::{Published, Waiting};
 
 pub use api_error::ApiError;
 pub(crate) use headers::parse_unchanged;
-pub use headers::write_header_block;
+pub use headers::{extend_header_block, write_header_block};
 
 /// The level of JetStream's API that clients are told.
 pub const API_LEVEL: u32 = 2;

@@ -69,7 +69,7 @@ pub use endpoint::{
     SubjectRules, Subscribers,
 };
 pub use external_subscribers::NatsSubscribers;
-pub use jetstream::{API_LEVEL, ApiClient, ApiError, ApiSession, write_header_block};
+pub use jetstream::{API_LEVEL, ApiClient, ApiError, ApiSession, extend_header_block, write_header_block};
 pub use message_sink::{Forbidden, MessageSink, Published, Waiting};
 pub use network::Network;
 pub use sender::Sender;

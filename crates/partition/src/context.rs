@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use liftbridge_commitlog::LogView;
 use liftbridge_commitlog::{CommitLog, LogError, LogKeys, Storage};
 use liftbridge_replication::{Assignment, FollowerEffect, Message};
+use liftbridge_subject_index::RemovedOffsets;
 use liftbridge_types::{BrokerId, StreamId};
 use liftbridge_types::{JetStreamSettings, Offset, StreamSettings};
 use metrics::Histogram;
@@ -52,16 +53,22 @@ impl PartitionContext {
         let configs = &settings.topic_configs;
         if let Some(mut settings) = JetStreamSettings::of(configs) {
             // A mirror learns late that its source has raised a limit, and its readers would skip what it had hidden.
-            // So it loses only what its source truncates, and what retention removes.
+            // So it loses only what its source truncates or removes, and what retention does. The limit for each
+            // subject stays: a reader that it makes skip a message gets a newer one.
             if configs.has_inflow() {
                 settings.messages_max = None;
                 settings.bytes_max = None;
                 settings.age_max = None;
             }
-            self.indexing
-                .get_or_init(|| Box::new(Indexing::new(settings.clone())))
-                .set_settings(settings, &self.published_state);
+            let indexing = self.indexing.get_or_init(|| Box::new(Indexing::new(settings.clone())));
+            indexing.set_settings(settings, &self.published_state);
+            indexing.set_copy(configs.has_inflow());
         }
+    }
+
+    /// The offsets of the single messages that a JetStream stream has removed, if there are any.
+    pub(crate) fn removed(&self) -> Option<RemovedOffsets> {
+        Some(self.indexing.get()?.shown_removals()?.offsets).filter(|offsets| !offsets.read().is_empty())
     }
 
     /// The metadata says that the messages before this offset are removed.

@@ -310,7 +310,7 @@ impl Partition {
         since.map_or(Duration::ZERO, |since| self.context.server.clock.elapsed().saturating_sub(since))
     }
 
-    fn command(self: &Arc<Self>, command: Command) -> Completion {
+    pub(crate) fn command(self: &Arc<Self>, command: Command) -> Completion {
         let (done, completion) = oneshot::channel();
         self.post(Event::Command(command, done));
         Completion(completion)

@@ -10,6 +10,7 @@ mod local_retention;
 mod log_options;
 mod maintenance;
 mod pace;
+mod removed_messages;
 mod remover;
 mod scrubbing;
 mod trimming;

@@ -56,7 +56,7 @@ impl Partition {
         if wake == Wake::Queue { self.host.workers.queue_from_job(Arc::clone(self) as _) } else { self.wake(wake) }
     }
 
-    fn lingering(&self) -> Lingering {
+    pub(crate) fn lingering(&self) -> Lingering {
         let limits = &self.context.server.limits;
         Lingering { enabled: !limits.batch_time_max.is_zero(), messages_max: limits.batch_messages_max }
     }

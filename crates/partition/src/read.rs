@@ -9,6 +9,7 @@ mod position;
 mod read_ahead;
 mod read_budget;
 mod reader;
+mod single_batches;
 mod subscribing;
 mod subscription;
 mod tail_budget;

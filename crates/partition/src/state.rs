@@ -2,6 +2,7 @@
 
 mod auto_pause;
 mod begin;
+mod described_message;
 mod failure;
 pub(crate) mod index_file;
 pub(crate) mod indexing;

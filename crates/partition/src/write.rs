@@ -3,6 +3,7 @@
 //! Begin with `perform`: it appends and answers. A `proposal` is what it takes from the mailbox, and
 //! `turn::durability` decides how the log is synced.
 
+mod accepted;
 mod admission;
 mod batch_wait;
 mod claims;
@@ -14,6 +15,7 @@ mod policy;
 mod proposal;
 mod publish_batch;
 mod publish_reply;
+mod removing;
 mod reply_queue;
 mod settler;
 mod spans;

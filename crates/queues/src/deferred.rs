@@ -1,5 +1,6 @@
 //! The messages that a queue has passed without delivering them: *delayed* ones wait for their time, and *blocked* ones
-//! for an earlier message with their key.
+//! for an earlier message with their key. *Exhausted* ones are kept in the same way: they have had their last attempt,
+//! and stay unfinished until an ack or their removal.
 //!
 //! There can be millions, so each takes one bit of its page. The due times stay in the log, and a page stores only the
 //! earliest and the latest. When the earliest has come, the page's messages are read again. That read lists those that
@@ -20,7 +21,7 @@ use crate::state::{ALL_OFFSETS, Page, StreamPartition};
 pub(crate) const DUE_AT_ONCE: Millis = 0;
 
 /// The memory of a page with its indexes.
-const PAGE_BYTES: u64 = 512;
+const PAGE_BYTES: u64 = 640;
 /// The memory of a blocked message in the list of its key, which may be half empty.
 const BLOCKED_MESSAGE_BYTES: u64 = 16;
 
@@ -32,19 +33,21 @@ pub(crate) struct DeferredPage {
     pub(crate) earliest_due: Millis,
     pub(crate) latest_due: Millis,
     pub(crate) blocked: OffsetSet,
+    pub(crate) exhausted: OffsetSet,
 }
 
 impl DeferredPage {
     pub(crate) fn is_empty(&self) -> bool {
-        self.delayed.is_empty() && self.blocked.is_empty()
+        self.delayed.is_empty() && self.blocked.is_empty() && self.exhausted.is_empty()
     }
 
-    /// Removes the messages among `offsets` from the page with this number, and returns how many there were.
+    /// Removes the messages among `offsets` from the page with this number, and returns how many of them were waiting.
     pub(crate) fn remove(&mut self, page: u64, offsets: &Range<Offset>) -> u64 {
         let span = Page::span(page);
         let mut count = 0;
         for offset in (span.start.max(offsets.start).get()..span.end.min(offsets.end).get()).map(Offset::new) {
             count += u64::from(self.delayed.remove(offset) || self.blocked.remove(offset));
+            self.exhausted.remove(offset);
         }
         count
     }
@@ -222,7 +225,7 @@ impl DeferredMessages {
         page.delayed.contains(offset) || page.blocked.contains(offset)
     }
 
-    /// Removes the messages of a page that are among `offsets`, and returns how many there were.
+    /// Removes the messages of a page that are among `offsets`, and returns how many of them were waiting.
     pub(crate) fn remove(&mut self, id: PageId, offsets: &Range<Offset>) -> u64 {
         self.blocked_count -= self.page(id).blocked.count();
         let count = self.change(id, |entry| {
@@ -236,6 +239,20 @@ impl DeferredMessages {
     pub(crate) fn block(&mut self, stream_partition: StreamPartition, offset: Offset) {
         self.entries.entry(PageId::of(stream_partition, offset)).or_default().page.blocked.insert(offset);
         self.blocked_count += 1;
+    }
+
+    pub(crate) fn exhaust(&mut self, stream_partition: StreamPartition, offset: Offset) {
+        self.change(PageId::of(stream_partition, offset), |entry| entry.page.exhausted.insert(offset));
+    }
+
+    /// Takes out the exhausted messages among `offsets`.
+    pub(crate) fn take_exhausted(&mut self, stream_partition: StreamPartition, offsets: &Range<Offset>) -> Vec<Offset> {
+        let listed = self.pages(stream_partition, offsets).flat_map(|(id, page)| page.exhausted.offsets(id.number));
+        let taken = Vec::from_iter(listed.filter(|offset| offsets.contains(offset)));
+        for &offset in &taken {
+            self.change(PageId::of(stream_partition, offset), |entry| entry.page.exhausted.remove(offset));
+        }
+        taken
     }
 
     /// Returns whether the message was blocked.

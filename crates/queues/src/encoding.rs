@@ -4,13 +4,14 @@
 //! id     queue  generation  stream  partition
 //! head   id  leader epoch  term  write  confirmed  next offset  its epoch  8 totals
 //! page   number  range ...  [1024 (delayed)  earliest due  latest due  set]  [1025 (blocked)  set]
+//!        [1026 (exhausted)  set]
 //! range  start in the page  count  attempts  suspicion  first delivered at  [3 (ticket)  serial]  phase
 //! phase  0 (available)  |  1 (waiting)  due  delay  |  2 (dead-lettering)  reason  at  error  |  4 (in flight)  until
 //! set    number of runs  (start in the page  count) ...  |  0  16 words of 64 bits, the lowest offset in bit 0
 //! text   length  UTF-8
 //! ```
 //!
-//! The parts in square brackets and phase 4 need feature level 17.
+//! The parts in square brackets and phase 4 need feature level 17, and exhausted messages need level 29.
 //!
 //! Times are milliseconds since 1970. All tags are persisted, never reuse one. `store/record` has the records.
 
@@ -36,6 +37,7 @@ const IN_FLIGHT: u64 = 4;
 /// These stand where the start of a range would, and lie beyond the page.
 const DELAYED: u64 = PAGE_OFFSETS;
 const BLOCKED: u64 = PAGE_OFFSETS + 1;
+const EXHAUSTED: u64 = PAGE_OFFSETS + 2;
 /// A set with more runs is shorter as words.
 const RUNS_MAX: u32 = 48;
 
@@ -186,14 +188,14 @@ impl Page {
             }
         }
 
-        let DeferredPage { delayed, earliest_due, latest_due, blocked } = &self.deferred;
+        let DeferredPage { delayed, earliest_due, latest_due, blocked, exhausted } = &self.deferred;
         if !delayed.is_empty() {
             put(&mut bytes, [DELAYED, time(*earliest_due), time(*latest_due)]);
             put_set(&mut bytes, delayed);
         }
-        if !blocked.is_empty() {
-            put(&mut bytes, [BLOCKED]);
-            put_set(&mut bytes, blocked);
+        for (tag, set) in [(BLOCKED, blocked), (EXHAUSTED, exhausted)].into_iter().filter(|(_, set)| !set.is_empty()) {
+            put(&mut bytes, [tag]);
+            put_set(&mut bytes, set);
         }
         bytes
     }
@@ -213,6 +215,7 @@ impl Page {
                     page.deferred.delayed = read_set(&mut reader)?;
                 }
                 BLOCKED => page.deferred.blocked = read_set(&mut reader)?,
+                EXHAUSTED => page.deferred.exhausted = read_set(&mut reader)?,
                 start => page.read_range(&mut reader, start)?,
             }
         }

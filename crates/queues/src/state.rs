@@ -274,7 +274,7 @@ impl Page {
         self.pending.is_empty() && !self.has_deferred()
     }
 
-    /// Whether it has delayed or blocked messages, which need feature level 17.
+    /// Whether it has delayed, blocked or exhausted messages, which feature levels below 17 cannot read.
     pub fn has_deferred(&self) -> bool {
         !self.deferred.is_empty()
     }

@@ -7,9 +7,13 @@ use liftbridge_types::{Offset, Timestamp};
 
 use crate::subjects::SubjectId;
 
-/// A block is full at this many messages or bytes. Loading its entries reads that much of the log.
-const MESSAGES_MAX: u64 = if cfg!(test) { 4 } else { 8192 };
+/// A block is full at this many offsets or bytes. Loading its entries reads that much of the log.
+const OFFSETS_MAX: u64 = if cfg!(test) { 4 } else { 8192 };
 const BYTES_TARGET: u64 = 8 * 1024 * 1024;
+
+/// The answer needs the messages at these offsets: see [`SubjectIndex::load`](crate::SubjectIndex::load).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NotLoaded(pub Range<Offset>);
 
 /// One message.
 #[derive(Clone, Copy, Debug)]
@@ -36,11 +40,14 @@ pub(crate) enum Contents {
 /// It has at least one message.
 #[derive(Debug)]
 pub(crate) struct Block {
-    /// From its first message to behind its last one.
+    /// From its first message to behind the last one that was added. That end names the block.
     pub(crate) offsets: Range<Offset>,
     pub(crate) count: u64,
     pub(crate) bytes: u64,
+    /// With the messages that were removed since.
+    pub(crate) added_bytes: u64,
     pub(crate) first_time: Timestamp,
+    /// No message is newer.
     pub(crate) newest_time: Timestamp,
     pub(crate) contents: Contents,
 }
@@ -51,14 +58,16 @@ impl Block {
             offsets: first.offset..first.offset.next(),
             count: 1,
             bytes: first.bytes.into(),
+            added_bytes: first.bytes.into(),
             first_time: first.time,
             newest_time: first.time,
             contents: Contents::Entries([first].into()),
         }
     }
 
-    pub(crate) fn is_full(&self) -> bool {
-        self.count >= MESSAGES_MAX || self.bytes >= BYTES_TARGET
+    /// Whether the message at this offset can be added.
+    pub(crate) fn takes(&self, offset: Offset) -> bool {
+        self.entries().is_some() && offset.since(self.offsets.start) < OFFSETS_MAX && self.added_bytes < BYTES_TARGET
     }
 
     /// Whether each of its offsets has a message.
@@ -77,20 +86,65 @@ impl Block {
         self.offsets.end = entry.offset.next();
         self.count += 1;
         self.bytes += u64::from(entry.bytes);
+        self.added_bytes += u64::from(entry.bytes);
         self.newest_time = self.newest_time.max(entry.time);
     }
 
-    /// Takes out the first message, if the block has its entries. It must not be the only one.
-    pub(crate) fn pop(&mut self) -> Option<Entry> {
+    /// The entry of the message at this offset, if the block has its entries.
+    pub(crate) fn entry_at(&self, offset: Offset) -> Option<&Entry> {
+        let entries = self.entries()?;
+        entries.get(entries.binary_search_by_key(&offset, |entry| entry.offset).ok()?)
+    }
+
+    /// Takes out the message at this offset, if the block has its entries. The caller drops a block that is empty.
+    pub(crate) fn take(&mut self, offset: Offset) -> Option<Entry> {
         let Contents::Entries(entries) = &mut self.contents else { return None };
-        let first = entries.pop_front()?;
-        self.count -= 1;
-        self.bytes -= u64::from(first.bytes);
-        if let Some(next) = entries.front() {
-            self.offsets.start = next.offset;
-            self.first_time = next.time;
+        let is_first = offset == self.offsets.start;
+        let position = if is_first { 0 } else { entries.binary_search_by_key(&offset, |entry| entry.offset).ok()? };
+        let taken = entries.remove(position)?;
+        self.on_taken(&[taken]);
+        Some(taken)
+    }
+
+    /// The same for all messages at some offsets.
+    pub(crate) fn take_all(&mut self, is_taken: impl Fn(Offset) -> bool) -> Vec<Entry> {
+        let Contents::Entries(entries) = &mut self.contents else { return Vec::new() };
+        let mut taken = Vec::new();
+        entries.retain(|entry| {
+            let goes = is_taken(entry.offset);
+            taken.extend(goes.then_some(*entry));
+            !goes
+        });
+        self.on_taken(&taken);
+        taken
+    }
+
+    fn on_taken(&mut self, taken: &[Entry]) {
+        let Contents::Entries(entries) = &mut self.contents else { return };
+        self.count -= taken.len() as u64;
+        self.bytes -= taken.iter().map(|entry| u64::from(entry.bytes)).sum::<u64>();
+        if let Some(first) = entries.front() {
+            self.offsets.start = first.offset;
+            self.first_time = first.time;
         }
-        Some(first)
+        if entries.capacity() > 2 * entries.len() + 64 {
+            entries.shrink_to(entries.len() + entries.len() / 4);
+        }
+    }
+
+    /// Its entries among these offsets.
+    pub(crate) fn entries_in(
+        &self,
+        offsets: &Range<Offset>,
+    ) -> Result<impl DoubleEndedIterator<Item = &Entry> + use<'_>, NotLoaded> {
+        let entries = self.entries().ok_or_else(|| NotLoaded(self.offsets.clone()))?;
+        let position_of = |offset| entries.partition_point(|entry| entry.offset < offset);
+        Ok(entries.range(position_of(offsets.start)..position_of(offsets.end.max(offsets.start))))
+    }
+
+    /// Those of these offsets that it spans.
+    pub(crate) fn part_of(&self, offsets: &Range<Offset>) -> Range<Offset> {
+        self.offsets.start.max(offsets.start)..self.offsets.end.min(offsets.end)
     }
 
     /// Its messages by subject. A subject may be listed several times.

@@ -1,21 +1,42 @@
-//! The subject index of a JetStream stream. It counts the visible messages, finds them by subject, and decides which
-//! of them the stream's limits hide. It is derived from the log, and does no I/O.
+//! The subject index of a JetStream stream. It counts the visible messages, finds them by subject, and knows which
+//! messages are removed. It is derived from the log, and does no I/O.
 //!
 //! A stream has far more messages than subjects. So the index divides the log into *blocks* of some thousand messages,
 //! and keeps only a count for each subject in a block. A few blocks also have their *entries*, one for each message:
 //! the newest block, and those that were needed lately. A question that needs other entries fails with [`NotLoaded`].
-//! The caller then reads those messages, gives them to [`SubjectIndex::load`], and asks again.
+//! The caller then reads those messages, gives them to [`SubjectIndex::load`], and asks again. Where new messages
+//! replace old ones, as in a bucket, all blocks keep their entries: see [`Detail`].
+//!
+//! # How a message goes
+//!
+//! | cause | who decides | what the index does |
+//! |---|---|---|
+//! | a limit of the whole stream | each replica, by the settings | moves its [start](SubjectIndex::start) |
+//! | a limit for each subject, a rollup | each replica, by the settings | notes the offset as *unrecorded* |
+//! | a delete, a filtered purge, a time to live, an ack | the leader, in a [`Removal`] record | notes the offset |
+//!
+//! Each removal record also names all that the first two causes have taken. Only what a record names may leave
+//! the disk. So no replica deletes a message by its own settings or its own clock. And if a replica misses a new
+//! message because that was compacted away, a record still tells it that the old one is gone.
 
 mod block;
 mod filter;
+mod headers;
 mod index;
+mod offset_set;
+mod removal;
+mod removed;
 mod subjects;
-mod summary;
 #[cfg(test)]
 mod tests;
 
+pub use block::NotLoaded;
 pub use filter::SubjectFilter;
-pub use index::{IndexedMessage, NotLoaded, SubjectIndex};
+pub use headers::{InvalidTimeToLive, ROLLUP_HEADER, RemovalHeaders, TIME_TO_LIVE_HEADER, TimeToLive};
+pub use index::{Detail, IndexedMessage, Selection, Share, SubjectIndex};
+pub use offset_set::OffsetSet;
+pub use removal::{Erasure, Removal};
+pub use removed::RemovedOffsets;
 
 /// What nats-server's files have for each message besides its subject, headers and payload.
 const RECORD_BYTES: usize = 30;

@@ -1,102 +1,11 @@
-use std::collections::BTreeMap;
-use std::time::Duration;
+mod histories;
 
 use liftbridge_types::{JetStreamSettings, Offset, Subject, Timestamp};
-use proptest::prelude::*;
 
-use crate::{IndexedMessage, NotLoaded, SubjectFilter, SubjectIndex, counted_bytes, header_block_bytes};
-
-const SUBJECTS: [&str; 4] = ["a.1", "a.2", "b.1", "c"];
-const FILTERS: [&[&str]; 5] = [&[], &["a.1"], &["a.*"], &["*.1", "c"], &["d"]];
-
-#[derive(Clone, Debug)]
-enum Step {
-    Publish { subject: usize, bytes: u32, gap: u64 },
-    Purge { count: u64 },
-    Limit { messages: u64, bytes: u64, age: u64 },
-    DropLoaded,
-    Restart,
-}
-
-fn steps() -> impl Strategy<Value = Vec<Step>> {
-    let publish = (0..SUBJECTS.len(), 1..9_u32, 0..20_u64);
-    let step = prop_oneof![
-        30 => publish.prop_map(|(subject, bytes, gap)| Step::Publish { subject, bytes, gap: gap / 18 }),
-        1 => (0..12_u64).prop_map(|count| Step::Purge { count }),
-        1 => (1..60_u64, 1..300_u64, 1..90_u64).prop_map(|(messages, bytes, age)| Step::Limit { messages, bytes, age }),
-        1 => Just(Step::DropLoaded),
-        1 => Just(Step::Restart),
-    ];
-    prop::collection::vec(step, 0..120)
-}
-
-/// An index beside a plain list of its visible messages.
-#[derive(Default)]
-struct Model {
-    index: SubjectIndex,
-    visible: Vec<IndexedMessage<'static>>,
-}
-
-impl Model {
-    /// Asks as a partition does. Its log still has the messages that limits are about to hide.
-    fn ask<T>(&mut self, question: impl Fn(&mut SubjectIndex) -> Result<T, NotLoaded>) -> T {
-        for _ in 0..100 {
-            match question(&mut self.index) {
-                Ok(answer) => return answer,
-                Err(NotLoaded(offsets)) => self.index.load(&offsets, self.visible.iter().copied()),
-            }
-        }
-        panic!("the loads do not end");
-    }
-
-    fn apply(&mut self, step: &Step) {
-        let now = Timestamp::from_nanos(self.index.end().get().cast_signed());
-        match *step {
-            Step::Publish { subject, bytes, gap } => {
-                let offset = self.index.end().plus(gap);
-                let message = IndexedMessage { offset, time: now, subject: SUBJECTS[subject], bytes };
-                self.index.push(message);
-                self.visible.push(message);
-            }
-            Step::Purge { count } => {
-                let start = self.index.start().plus(count);
-                self.visible.retain(|message| message.offset >= start);
-                self.ask(|index| index.remove_before(start));
-            }
-            Step::Limit { messages, bytes, age } => {
-                let mut limits = JetStreamSettings::default();
-                limits.messages_max = Some(messages);
-                limits.bytes_max = Some(bytes);
-                limits.age_max = Some(Duration::from_nanos(age));
-                self.ask(|index| index.enforce(&limits, Some(now)));
-                while self.visible.len() as u64 > messages
-                    || self.bytes() > bytes
-                    || self.visible.first().is_some_and(|first| now.since(first.time) >= Duration::from_nanos(age))
-                {
-                    self.visible.remove(0);
-                }
-            }
-            Step::DropLoaded => self.index.drop_loaded(),
-            Step::Restart => self.index = SubjectIndex::read_summary(&summary_of(&self.index)).unwrap(),
-        }
-    }
-
-    fn bytes(&self) -> u64 {
-        self.visible.iter().map(|message| u64::from(message.bytes)).sum()
-    }
-
-    fn check(&mut self, filter: &SubjectFilter, from: Offset, to: Offset) {
-        let matching = Vec::from_iter(self.visible.iter().copied().filter(|message| filter.matches(message.subject)));
-        let count = matching.iter().filter(|message| (from..to).contains(&message.offset)).count() as u64;
-        assert_eq!(self.ask(|index| index.count_in(filter, &(from..to))), count);
-        let first = matching.iter().map(|message| message.offset).find(|offset| *offset >= from);
-        assert_eq!(self.ask(|index| index.first_from(filter, from)), first);
-        assert_eq!(self.index.last_of(filter), matching.last().map(|message| message.offset));
-        let mut counts = BTreeMap::new();
-        matching.iter().for_each(|message| *counts.entry(message.subject).or_insert(0) += 1);
-        assert_eq!(BTreeMap::from_iter(self.index.subjects(filter)), counts);
-    }
-}
+use crate::{
+    Detail, Erasure, IndexedMessage, NotLoaded, OffsetSet, Removal, SubjectFilter, SubjectIndex, counted_bytes,
+    header_block_bytes,
+};
 
 fn summary_of(index: &SubjectIndex) -> Vec<u8> {
     let mut summary = Vec::new();
@@ -104,48 +13,64 @@ fn summary_of(index: &SubjectIndex) -> Vec<u8> {
     summary
 }
 
-/// An index that has `a.1` at offset 5, and `c` at 6 and 8.
-fn small_index() -> SubjectIndex {
-    let mut index = SubjectIndex::new(Offset::new(5));
-    for (offset, subject) in [(5, "a.1"), (6, "c"), (8, "c")] {
-        let time = Timestamp::from_nanos(offset + 10);
-        index.push(IndexedMessage { offset: Offset::new(offset.cast_unsigned()), time, subject, bytes: 32 });
+fn message(offset: u64, subject: &str) -> IndexedMessage<'_> {
+    let time = Timestamp::from_nanos(offset.cast_signed() + 10);
+    IndexedMessage { offset: Offset::new(offset), time, subject, bytes: 32, ..IndexedMessage::default() }
+}
+
+fn span(offsets: std::ops::Range<u64>) -> std::ops::Range<Offset> {
+    Offset::new(offsets.start)..Offset::new(offsets.end)
+}
+
+/// An index that has `a.1` at offset 5, and `c` at 6 and 8. The record at 9 has removed `c` at 7.
+fn small_index(detail: Detail) -> SubjectIndex {
+    let mut index = SubjectIndex::new(Offset::new(5), detail);
+    for (offset, subject) in [(5, "a.1"), (6, "c"), (7, "c"), (8, "c")] {
+        index.push(message(offset, subject), None);
     }
+    let [record] = index.plan_removal(&span(7..8).into(), Erasure::WhenWorthwhile, Offset::ZERO).try_into().unwrap();
+    assert!(index.push_removal(Offset::new(9), &record));
     index
 }
 
 #[test]
 fn the_layout_of_a_summary_is_pinned() {
-    let expected: [&[u8]; 7] = [
-        b"\x05\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0\x12\0\0\0\0\0\0\0",
-        b"\x02\0\0\0",
-        b"\x05\0\0\0\0\0\0\0\x03\0\0\0a.1\x08\0\0\0\0\0\0\0\x01\0\0\0c",
-        b"\x01\0\0\0",
-        b"\x05\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0\x60\0\0\0\0\0\0\0",
-        b"\x0f\0\0\0\0\0\0\0\x12\0\0\0\0\0\0\0",
-        b"\x02\0\0\0\0\0\0\0\x01\0\0\0\x01\0\0\0\x02\0\0\0",
-    ];
-    assert_eq!(summary_of(&small_index()), expected.concat());
+    let wide = |numbers: &[u64]| Vec::from_iter(numbers.iter().flat_map(|number| number.to_le_bytes()));
+    let narrow = |numbers: &[u32]| Vec::from_iter(numbers.iter().flat_map(|number| number.to_le_bytes()));
+    let head =
+        [wide(&[5, 10, 18]), narrow(&[2]), wide(&[5]), b"\x03\0\0\0a.1".into(), wide(&[8]), b"\x01\0\0\0c".into()];
+    let blocks = [vec![0], narrow(&[1]), wide(&[5, 9, 96, 15, 18]), narrow(&[2, 0, 1, 1, 2])];
+    let entry = |offset, subject| [wide(&[offset, offset + 10]), narrow(&[subject, 32])].concat();
+    let messages = [vec![1], narrow(&[3]), entry(5, 0), entry(6, 1), entry(8, 1)];
+    let removed = [wide(&[0, 9, 10, 0]), narrow(&[3]), wide(&[0, 5, 7, 8, 9, 10]), narrow(&[0, 0])];
+    let records = [narrow(&[1]), wide(&[9]), narrow(&[2]), wide(&[0]), vec![0], narrow(&[0])];
+    for (detail, body) in [(Detail::Blocks, blocks.concat()), (Detail::Messages, messages.concat())] {
+        assert_eq!(
+            summary_of(&small_index(detail)),
+            [head.concat(), body, removed.concat(), records.concat()].concat()
+        );
+    }
 }
 
 #[test]
 fn a_harmed_summary_is_refused_or_gives_an_index_that_works() {
-    let summary = summary_of(&small_index());
-    assert!((0..summary.len()).all(|length| SubjectIndex::read_summary(&summary[..length]).is_none()));
-    for bit in 0..summary.len() * 8 {
-        let mut harmed = summary.clone();
-        harmed[bit / 8] ^= 1 << (bit % 8);
-        if let Some(mut index) = SubjectIndex::read_summary(&harmed) {
-            assert_eq!(index.remove_before(index.end()), Ok(()));
-            assert_eq!((index.count(), index.subject_count()), (0, 0), "bit {bit}");
+    for summary in [Detail::Blocks, Detail::Messages].map(|detail| summary_of(&small_index(detail))) {
+        assert!((0..summary.len()).all(|length| SubjectIndex::read_summary(&summary[..length]).is_none()));
+        for bit in 0..summary.len() * 8 {
+            let mut harmed = summary.clone();
+            harmed[bit / 8] ^= 1 << (bit % 8);
+            if let Some(mut index) = SubjectIndex::read_summary(&harmed) {
+                assert_eq!(index.remove_before(index.end()), Ok(()));
+                assert_eq!((index.count(), index.subject_count()), (0, 0), "bit {bit}");
+            }
         }
     }
 }
 
 #[test]
 fn a_search_stops_at_damaged_offsets() {
-    let mut index = small_index();
-    index.note_damage(Offset::new(7)..Offset::new(8));
+    let mut index = small_index(Detail::Blocks);
+    index.note_damage(span(7..8));
     let filter = SubjectFilter(vec![Subject::new("a.1").unwrap()]);
     assert_eq!(index.first_from(&filter, Offset::new(6)), Ok(Some(Offset::new(7))));
     assert_eq!(index.damage_after(index.last_of(&filter)), Some(Offset::new(7)));
@@ -155,37 +80,89 @@ fn a_search_stops_at_damaged_offsets() {
 }
 
 #[test]
-fn a_block_that_was_the_newest_stays_loaded_beside_another() {
-    let mut model = Model::default();
-    let publish = Step::Publish { subject: 0, bytes: 1, gap: 0 };
-    let filter = SubjectFilter(vec![Subject::new("a.1").unwrap()]);
-    (0..12).for_each(|_| model.apply(&publish));
-    model.apply(&Step::Restart);
-    model.ask(|index| index.first_from(&filter, Offset::new(9)));
-    model.apply(&publish);
-    assert_eq!(model.ask(|index| index.count_in(&filter, &(Offset::new(5)..Offset::new(10)))), 5);
+fn a_removal_leaves_out_damaged_offsets_and_then_supersedes_no_record() {
+    let mut index = small_index(Detail::Blocks);
+    index.note_damage(span(10..12));
+    index.push(message(12, "c"), None);
+    let records = index.plan_removal(&span(0..13).into(), Erasure::WhenWorthwhile, Offset::ZERO);
+    let named = OffsetSet::from_iter(records.iter().flat_map(|record| record.offsets.clone()));
+    assert_eq!(named, OffsetSet::from_iter([span(0..7), span(8..9), span(12..13)]));
+    assert!(records.iter().all(|record| record.supersedes_before == Offset::ZERO));
 }
 
-proptest! {
-    #[test]
-    fn each_answer_equals_a_scan_of_the_visible_messages(steps in steps(), from in 0..100_u64, length in 0..100_u64) {
-        let mut model = Model::default();
-        for step in &steps {
-            model.apply(step);
-            assert_eq!((model.index.count(), model.index.bytes()), (model.visible.len() as u64, model.bytes()));
-            assert_eq!(model.index.first(), model.visible.first().map(|first| (first.offset, first.time)));
-        }
-        for subjects in FILTERS {
-            let filter = SubjectFilter(subjects.iter().map(|text| Subject::new(text).unwrap()).collect());
-            model.check(&filter, Offset::new(from), Offset::new(from + length));
-        }
-        let kept = usize::try_from(length).unwrap().min(model.visible.len());
-        let start = model.ask(|index| index.start_of_last(length));
-        assert_eq!(model.visible.iter().filter(|message| message.offset >= start).count(), kept);
-        let end = model.index.end();
-        model.ask(|index| index.remove_before(end));
-        assert_eq!(model.index.memory_bytes(), 0);
+/// Stores the records for a removal, and returns them with their offsets.
+fn remove(index: &mut SubjectIndex, offset: u64, erasure: Erasure, stored_start: u64) -> Vec<(Offset, Removal)> {
+    let records = index.plan_removal(&span(offset..offset + 1).into(), erasure, Offset::new(stored_start));
+    let stored = Vec::from_iter((index.end().get()..).map(Offset::new).zip(records));
+    stored.iter().for_each(|(offset, record)| assert!(index.push_removal(*offset, record)));
+    stored
+}
+
+#[test]
+fn a_mirror_keeps_what_its_source_has_truncated_and_the_record_that_names_some_of_that() {
+    let [mut source, mut mirror] = [(); 2].map(|()| SubjectIndex::new(Offset::ZERO, Detail::Blocks));
+    (0..8).for_each(|offset| [&mut source, &mut mirror].into_iter().for_each(|it| it.push(message(offset, "a"), None)));
+    let mut records = remove(&mut source, 0, Erasure::WhenWorthwhile, 0);
+    assert_eq!(source.remove_before(Offset::new(2)), Ok(()));
+    source.note_stored_start(Offset::new(2));
+    records.extend((2..8).flat_map(|offset| remove(&mut source, offset, Erasure::WhenWorthwhile, 2)));
+    records.iter().for_each(|(offset, record)| assert!(mirror.push_removal(*offset, record)));
+    assert_eq!(mirror.first().map(|(offset, _)| offset), Some(Offset::new(1)));
+    assert_eq!([&source, &mirror].map(|index| index.still_needed_count(&span(8..9))), [0, 1]);
+}
+
+#[test]
+fn the_newest_records_that_ask_for_erasure_stay_for_the_replicas_that_lack_it() {
+    let mut index = small_index(Detail::Blocks);
+    let (erasing, _) = remove(&mut index, 6, Erasure::Soon, 0).pop().unwrap();
+    let later = [8, 5].map(|offset| remove(&mut index, offset, Erasure::WhenWorthwhile, 0)).concat();
+    assert!(later.iter().any(|(_, record)| record.supersedes_before > erasing));
+    assert!(index.disposable(&(erasing..erasing.next())).is_empty());
+    for _ in 0..8 {
+        let offset = index.end().get();
+        index.push(message(offset, "c"), None);
+        remove(&mut index, offset, Erasure::Soon, 0);
     }
+    assert!(!index.disposable(&(erasing..erasing.next())).is_empty());
+}
+
+#[test]
+fn a_limit_may_take_too_many_messages_while_a_removal_record_may_be_damaged() {
+    let mut limits = JetStreamSettings::default();
+    limits.subject_messages_max = Some(2);
+    let mut index = SubjectIndex::new(Offset::ZERO, Detail::Messages);
+    index.note_damage(span(2..3));
+    [0, 1, 3].into_iter().for_each(|offset| index.push(message(offset, "a"), Some(&limits)));
+    assert_eq!(index.enforce(&limits, None), Ok(()));
+    assert!(index.may_have_taken_too_many());
+    assert_eq!(index.remove_before(Offset::new(3)), Ok(()));
+    assert!(!index.may_have_taken_too_many());
+}
+
+#[test]
+fn only_the_message_that_was_deleted_with_erasure_waits_for_that() {
+    let mut index = small_index(Detail::Blocks);
+    for record in index.plan_removal(&span(6..7).into(), Erasure::Soon, Offset::ZERO) {
+        assert!(index.push_removal(index.end(), &record));
+    }
+    assert_eq!(*index.unerased(), span(6..7).into());
+    assert_eq!(index.sequence_end(), Offset::new(9));
+    index.note_erased(&span(6..7).into());
+    assert!(index.unerased().is_empty());
+}
+
+#[test]
+fn a_block_that_was_the_newest_stays_loaded_beside_another() {
+    let messages = || (0..13).map(|offset| message(offset, "a.1"));
+    let mut index = SubjectIndex::default();
+    messages().take(12).for_each(|message| index.push(message, None));
+    let mut index = SubjectIndex::read_summary(&summary_of(&index)).unwrap();
+    index.load(&span(8..12), messages());
+    index.push(message(12, "a.1"), None);
+    let filter = SubjectFilter(vec![Subject::new("a.1").unwrap()]);
+    assert_eq!(index.count_in(&filter, &span(5..10)), Err(NotLoaded(span(4..8))));
+    index.load(&span(4..8), messages());
+    assert_eq!(index.count_in(&filter, &span(5..10)), Ok(5));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::subject::Subject;
+use crate::time::Timestamp;
 use crate::topic_configs::TopicConfigs;
 
 const MESSAGES_MAX: &str = "liftbridge.jetstream.max.messages";
@@ -13,6 +14,12 @@ const DISCARD: &str = "liftbridge.jetstream.discard";
 const SENDS_ACKS: &str = "liftbridge.jetstream.acks";
 const TAKES_BATCHES: &str = "liftbridge.jetstream.batches";
 const CREATOR: &str = "liftbridge.jetstream.creator";
+const SUBJECT_MESSAGES_MAX: &str = "liftbridge.jetstream.max.messages.per.subject";
+const SUBJECT_DISCARD: &str = "liftbridge.jetstream.discard.per.subject";
+const TAKES_ROLLUPS: &str = "liftbridge.jetstream.rollups";
+const TAKES_TIMES_TO_LIVE: &str = "liftbridge.jetstream.ttl";
+const RETENTION: &str = "liftbridge.jetstream.retention";
+const COPIED_BEFORE: &str = "liftbridge.jetstream.copied.before.ns";
 
 /// What the servers need to know of a JetStream stream. It has one partition, and the key of a message is its subject.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,6 +43,46 @@ pub struct JetStreamSettings {
     pub takes_batches: bool,
     /// The user whose share of the memory its index of subjects takes.
     pub creator: String,
+    /// The most messages of one subject that readers see.
+    pub subject_messages_max: Option<u64>,
+    /// Which message goes at that limit.
+    pub subject_discard: DiscardPolicy,
+    /// Whether a message with the header `Nats-Rollup` replaces the earlier ones of its subject.
+    pub takes_rollups: bool,
+    /// Whether a message may have the header `Nats-TTL`.
+    pub takes_times_to_live: bool,
+    /// Whether acks remove messages.
+    pub retention: RetentionPolicy,
+    /// Whether its log may have removal records. See [`Self::REMOVALS`].
+    pub has_removals: bool,
+    /// The messages before this time came by a restore or a link, or shortly after one. Their consumers may not exist
+    /// here yet.
+    pub copied_before: Option<Timestamp>,
+}
+
+/// For how long a JetStream stream keeps a message that is within its limits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RetentionPolicy {
+    /// For ever.
+    #[default]
+    Limits,
+    /// For as long as a consumer needs it.
+    Interest,
+    /// Until a consumer has finished it.
+    WorkQueue,
+}
+
+impl RetentionPolicy {
+    const ALL: [Self; 3] = [Self::Limits, Self::Interest, Self::WorkQueue];
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Limits => "limits",
+            Self::Interest => "interest",
+            Self::WorkQueue => "workqueue",
+        }
+    }
 }
 
 /// Which message a full JetStream stream gives up.
@@ -49,15 +96,29 @@ pub enum DiscardPolicy {
     New,
 }
 
+impl DiscardPolicy {
+    fn name(self) -> &'static str {
+        if self == Self::New { "new" } else { "old" }
+    }
+}
+
 impl JetStreamSettings {
     /// The topic config with the whole configuration, in JetStream's JSON. Only a JetStream stream has it.
     pub const CONFIG: &str = "liftbridge.jetstream";
     /// The topic config with the subjects, separated by spaces.
     pub const SUBJECTS: &str = "liftbridge.jetstream.subjects";
+    /// The topic config that is set before a stream removes a single message, and is never unset. Readers of such a
+    /// stream wait for its index, because only that knows which messages are removed.
+    pub const REMOVALS: &str = "liftbridge.jetstream.removals";
 
     /// Whether these are the configs of a JetStream stream.
     pub fn are_in(configs: &TopicConfigs) -> bool {
         configs.text(Self::CONFIG).is_some_and(|text| !text.is_empty())
+    }
+
+    /// Whether these are the configs of a JetStream stream that may have removed single messages.
+    pub fn has_removals_in(configs: &TopicConfigs) -> bool {
+        configs.get(Self::REMOVALS).unwrap_or(false)
     }
 
     /// The subjects in these configs. An ordinary stream has none.
@@ -68,16 +129,26 @@ impl JetStreamSettings {
     /// `None` for an ordinary stream.
     pub fn of(configs: &TopicConfigs) -> Option<Self> {
         let limit = |name| configs.get::<u64>(name).filter(|limit| *limit > 0);
+        let is_on = |name| configs.get(name).unwrap_or(false);
+        let discard = |name| if configs.text(name) == Some("new") { DiscardPolicy::New } else { DiscardPolicy::Old };
+        let is_named = |retention: &RetentionPolicy| configs.text(RETENTION) == Some(retention.name());
         Self::are_in(configs).then(|| Self {
             subjects: Self::subjects_in(configs).filter_map(|text| Subject::new(text).ok()).collect(),
             messages_max: limit(MESSAGES_MAX),
             bytes_max: limit(BYTES_MAX),
             age_max: limit(AGE_MAX).map(Duration::from_nanos),
             message_bytes_max: limit(MESSAGE_BYTES_MAX),
-            discard: if configs.text(DISCARD) == Some("new") { DiscardPolicy::New } else { DiscardPolicy::Old },
+            discard: discard(DISCARD),
             sends_acks: configs.get(SENDS_ACKS).unwrap_or(true),
-            takes_batches: configs.get(TAKES_BATCHES).unwrap_or(false),
+            takes_batches: is_on(TAKES_BATCHES),
             creator: configs.get(CREATOR).unwrap_or_default(),
+            subject_messages_max: limit(SUBJECT_MESSAGES_MAX),
+            subject_discard: discard(SUBJECT_DISCARD),
+            takes_rollups: is_on(TAKES_ROLLUPS),
+            takes_times_to_live: is_on(TAKES_TIMES_TO_LIVE),
+            retention: RetentionPolicy::ALL.into_iter().find(is_named).unwrap_or_default(),
+            has_removals: Self::has_removals_in(configs),
+            copied_before: configs.get(COPIED_BEFORE).map(Timestamp::from_nanos),
         })
     }
 
@@ -91,12 +162,31 @@ impl JetStreamSettings {
             (BYTES_MAX, limit(self.bytes_max)),
             (AGE_MAX, self.age_max.unwrap_or_default().as_nanos().to_string()),
             (MESSAGE_BYTES_MAX, limit(self.message_bytes_max)),
-            (DISCARD, if self.discard == DiscardPolicy::New { "new" } else { "old" }.to_owned()),
+            (DISCARD, self.discard.name().to_owned()),
             (SENDS_ACKS, self.sends_acks.to_string()),
             (TAKES_BATCHES, self.takes_batches.to_string()),
             (CREATOR, self.creator.clone()),
+            (SUBJECT_MESSAGES_MAX, limit(self.subject_messages_max)),
+            (SUBJECT_DISCARD, self.subject_discard.name().to_owned()),
+            (TAKES_ROLLUPS, self.takes_rollups.to_string()),
+            (TAKES_TIMES_TO_LIVE, self.takes_times_to_live.to_string()),
+            (RETENTION, self.retention.name().to_owned()),
         ];
-        configs.into_iter().map(|(name, text)| (name.to_owned(), text)).collect()
+        let removals = self.has_removals.then(|| (Self::REMOVALS, true.to_string()));
+        configs.into_iter().chain(removals).map(|(name, text)| (name.to_owned(), text)).collect()
+    }
+
+    /// Adds to the `changes` of a stream with these `configs` that its consumers may be missing until `time`, because a
+    /// restore or a link has filled it.
+    pub fn note_copy(configs: &TopicConfigs, time: Timestamp, changes: &mut TopicConfigs) {
+        if Self::of(configs).is_some_and(|settings| settings.retention == RetentionPolicy::Interest) {
+            changes.set(COPIED_BEFORE, &time.as_nanos().to_string());
+        }
+    }
+
+    /// Whether a new message can remove earlier ones of its subject.
+    pub fn replaces_messages(&self) -> bool {
+        self.subject_messages_max.is_some() || self.takes_rollups
     }
 
     /// Whether the stream takes a message on this subject.
@@ -118,14 +208,18 @@ mod tests {
             discard: DiscardPolicy::New,
             sends_acks: true,
             creator: "ada".to_owned(),
+            subject_messages_max: Some(2),
+            retention: RetentionPolicy::WorkQueue,
+            has_removals: true,
             ..JetStreamSettings::default()
         };
         let configs = settings.to_configs("{}");
         let stored = configs.iter().map(|(name, text)| format!("{name}={text}").replace("liftbridge.jetstream", ""));
         assert_eq!(
             Vec::from_iter(stored).join(","),
-            "={},.acks=true,.batches=false,.creator=ada,.discard=new,.max.age.ns=100000001,.max.bytes=0,\
-             .max.message.bytes=0,.max.messages=3,.subjects=a.> b"
+            "={},.acks=true,.batches=false,.creator=ada,.discard=new,.discard.per.subject=old,.max.age.ns=100000001,\
+             .max.bytes=0,.max.message.bytes=0,.max.messages=3,.max.messages.per.subject=2,.removals=true,\
+             .retention=workqueue,.rollups=false,.subjects=a.> b,.ttl=false"
         );
         assert_eq!(JetStreamSettings::of(&configs), Some(settings));
         assert_eq!(JetStreamSettings::of(&TopicConfigs::default()), None);

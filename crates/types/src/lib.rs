@@ -51,7 +51,7 @@ pub use duration_text::{
 };
 pub use go_duration::parse as parse_go_duration;
 pub use host_port::{HostPort, InvalidAddress, WrittenAddress, bracketed, is_loopback, is_wildcard, parse_host};
-pub use jetstream::{DiscardPolicy, JetStreamSettings};
+pub use jetstream::{DiscardPolicy, JetStreamSettings, RetentionPolicy};
 pub use key_hash::KeyHash;
 pub use links::{LinkFact, LinkedStream, ORIGIN_HEADER, Origin, offsets_in_gaps};
 pub use log_position::{InvalidPosition, LogPosition, WrittenPosition};

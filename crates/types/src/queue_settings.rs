@@ -7,7 +7,7 @@ use std::time::Duration;
 use thiserror::Error;
 
 use crate::log_position::LogPosition;
-use crate::{StreamName, Subject, TimeText, Timestamp, duration_text, parse_duration, parse_time};
+use crate::{Offset, StreamName, Subject, TimeText, Timestamp, duration_text, parse_duration, parse_time};
 
 const LOCKS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(12);
 /// JetStream's clients choose from a wider range.
@@ -53,6 +53,10 @@ pub struct QueueSettings {
     pub subjects: Vec<Subject>,
     /// `paused-until`: it delivers nothing before this time.
     pub paused_until: Option<Timestamp>,
+    /// `keeps-exhausted`: whether a message that has had its last attempt and gets no dead letter stays unfinished.
+    pub keeps_exhausted: bool,
+    /// `last-per-subject-before`: of the messages before this offset, it delivers only the last one of each subject.
+    pub last_per_subject_before: Option<Offset>,
 }
 
 /// The API that has created a queue, and whose rules it follows.
@@ -132,6 +136,8 @@ impl Default for QueueSettings {
             backoff: Vec::new(),
             subjects: Vec::new(),
             paused_until: None,
+            keeps_exhausted: false,
+            last_per_subject_before: None,
         }
     }
 }
@@ -233,6 +239,13 @@ impl QueueSettings {
                 let time = parse_time(text, Timestamp::EPOCH).map_err(|_| "a time such as 2026-12-24T10:00:00Z");
                 time.map(|written| self.paused_until = Some(written.time))
             }
+            "keeps-exhausted" => {
+                text.parse().map(|keeps| self.keeps_exhausted = keeps).map_err(|_| "`true` or `false`")
+            }
+            "last-per-subject-before" => {
+                let offset = text.parse().map(Offset::new).map_err(|_| "an offset");
+                offset.map(|offset| self.last_per_subject_before = Some(offset))
+            }
             _ => return None,
         })
     }
@@ -273,6 +286,8 @@ impl QueueSettings {
             .chain((!self.backoff.is_empty()).then(|| ("backoff", list(&self.backoff))))
             .chain((!self.subjects.is_empty()).then(|| ("subjects", subjects())))
             .chain(self.paused_until.map(|time| ("paused-until", QueueStart::Time(time).to_string())))
+            .chain(self.keeps_exhausted.then(|| ("keeps-exhausted", "true".to_owned())))
+            .chain(self.last_per_subject_before.map(|offset| ("last-per-subject-before", offset.to_string())))
             .collect()
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use thiserror::Error;
 
 use crate::compression::StreamCompression;
+use crate::jetstream::JetStreamSettings;
 use crate::sync_policy::SyncPolicy;
 use crate::topic_configs::TopicConfigs;
 
@@ -194,7 +195,18 @@ impl StreamSettings {
 
     /// Whether replicas remove archived files early. Compaction needs the whole log on the disk.
     pub fn leaves_local_disks(&self) -> bool {
-        self.tiered && !self.compact_enabled
+        self.tiered && !self.replaces_messages()
+    }
+
+    /// Whether a new message can remove earlier ones with its key: by compaction, or by the rules of a JetStream
+    /// stream.
+    pub fn replaces_messages(&self) -> bool {
+        self.compact_enabled || JetStreamSettings::of(&self.topic_configs).is_some_and(|own| own.replaces_messages())
+    }
+
+    /// Whether messages can leave the middle of the log.
+    pub fn removes_single_messages(&self) -> bool {
+        self.compact_enabled || JetStreamSettings::has_removals_in(&self.topic_configs)
     }
 
     /// Whether the passing of time alone can make more records removable, without an append.

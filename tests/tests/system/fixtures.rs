@@ -350,21 +350,21 @@ async fn an_upgrade_stays_open_with_manual_and_becomes_final_with_auto() {
     assert_eq!(snapshot_levels(&data), [2].into());
 
     let server = Server::start_with(&data, &auto).await;
-    within("only snapshots of level 28", async {
-        while snapshot_levels(&data) != [28].into() {
+    within("only snapshots of level 29", async {
+        while snapshot_levels(&data) != [29].into() {
             next_check().await;
         }
     })
     .await;
     server.kill().await;
     let server = Server::start_with(&data, &manual).await;
-    assert!(status(&server).await.contains("feature level 28"), "the level never falls");
+    assert!(status(&server).await.contains("feature level 29"), "the level never falls");
     assert!(admin(&server, &["subscribe", "none", "--values"]).await.succeeded().ends_with("held\n"));
 }
 
 #[tokio::test]
 async fn a_new_cluster_is_founded_at_the_level_that_its_founder_offers() {
-    for (finalize, level) in [("manual", 2), ("auto", 28)] {
+    for (finalize, level) in [("manual", 2), ("auto", 29)] {
         let directory = TempDir::new().unwrap();
         let data = directory.path().join("data");
         let options = Options::default().with_config(format!("clustering.upgrade.finalize: {finalize}"));

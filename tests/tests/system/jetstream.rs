@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use async_nats::{Client, HeaderMap, Message};
 use futures_util::StreamExt as _;
+use futures_util::future::join_all;
+use liftbridge_tests::admin::admin;
 use liftbridge_tests::cluster::Cluster;
 use liftbridge_tests::server::{Options, Server, next_check, within};
 use liftbridge_tests::{damage, nats};
@@ -121,7 +123,7 @@ async fn a_consumer_goes_on_at_another_server_when_its_leader_is_killed() {
 }
 
 #[tokio::test]
-async fn the_streams_consumers_and_indexes_of_level_27_can_be_read() {
+async fn the_streams_and_consumers_of_level_27_can_be_read_and_their_indexes_are_rebuilt() {
     let directory = directory_with("jetstream-v27");
     let data = directory.path().join("data");
     assert!(damage::partition_directories(&data).iter().any(|partition| partition.join("subjects").exists()));
@@ -135,7 +137,70 @@ async fn the_streams_consumers_and_indexes_of_level_27_can_be_read() {
     assert_eq!(api.publish("answering", "first").await, 1);
     server.signal(Signal::TERM);
     let (_, log) = server.ended().await;
-    assert!(!log.contains("reading the whole stream"), "{log}");
+    assert!(log.contains("reading the whole stream"), "{log}");
+}
+
+/// The values that a reader of another protocol gets.
+async fn values(server: &Server, stream: &str) -> Vec<String> {
+    admin(server, &["subscribe", stream, "--values"]).await.succeeded().lines().map(str::to_owned).collect()
+}
+
+#[tokio::test]
+async fn the_removals_of_level_29_can_be_read_with_and_without_the_files_of_the_indexes() {
+    for has_index_files in [true, false] {
+        let directory = directory_with("removals-v29");
+        let data = directory.path().join("data");
+        let partitions = damage::partition_directories(&data);
+        let files = Vec::from_iter(partitions.iter().map(|it| it.join("subjects")).filter(|file| file.exists()));
+        assert!(!files.is_empty());
+        files.iter().filter(|_| !has_index_files).for_each(|file| std::fs::remove_file(file).unwrap());
+        let server = Server::start_with(&data, &Options::default().with_config(LISTEN)).await;
+        assert_eq!(values(&server, "A").await, ["kept", "new", "expiring"]);
+        let api = Api::of(&server).await;
+        let consumer = api.call("CONSUMER.INFO.JOBS.c", json!({})).await;
+        assert_eq!([&consumer["num_pending"], &consumer["num_ack_pending"]], [1, 0]);
+        assert_eq!(values(&server, "JOBS").await, ["exhausted", "waiting"]);
+        server.signal(Signal::TERM);
+        let (_, log) = server.ended().await;
+        assert!(!log.contains("reading the whole stream"), "{log}");
+    }
+}
+
+#[tokio::test]
+async fn replaced_and_deleted_messages_stay_away_under_the_next_leader() {
+    let mut cluster = Cluster::start(3, &Options::default().with_config(LISTEN)).await;
+    let api = Api::of(cluster.members[0].running()).await;
+    let config = json!({ "name": "A", "subjects": ["a.*"], "num_replicas": 3, "max_msgs_per_subject": 1 });
+    let created = api.call("STREAM.CREATE.A", config).await;
+    let leader = created["cluster"]["leader"].as_str().unwrap();
+    let api = Api::of(cluster.other_than(leader)).await;
+    for (subject, text) in [("a.x", "replaced"), ("a.x", "deleted"), ("a.y", "old")] {
+        api.publish(subject, text).await;
+    }
+    api.call("STREAM.MSG.DELETE.A", json!({ "seq": 2 })).await;
+    assert_eq!(api.publish("a.y", "new").await, 6);
+
+    cluster.member(leader).kill().await;
+    assert_eq!(api.sequences().await, [6, 6]);
+    assert_eq!(values(cluster.other_than(leader), "A").await, ["new"]);
+}
+
+#[tokio::test]
+async fn only_one_of_several_consumers_that_come_together_gets_the_jobs_of_a_work_queue() {
+    let data = TempDir::new().unwrap();
+    let server = Server::start_with(&data.path().join("data"), &Options::default().with_config(LISTEN)).await;
+    let api = Api::of(&server).await;
+    api.call("STREAM.CREATE.A", json!({ "name": "A", "retention": "workqueue" })).await;
+    let create = async |name: &str| {
+        let request = json!({ "stream_name": "A", "config": { "durable_name": name, "ack_policy": "explicit" } });
+        let subject = format!("$JS.API.CONSUMER.CREATE.A.{name}");
+        Api::of(&server).await.ask(&subject, &HeaderMap::new(), &request.to_string()).await["error"]["err_code"]
+            .as_u64()
+    };
+    let mut errors = join_all(["a", "b", "c", "d"].map(create)).await;
+    errors.sort_unstable();
+    assert_eq!(errors, [None, Some(10099), Some(10099), Some(10099)]);
+    server.stop().await;
 }
 
 #[tokio::test]

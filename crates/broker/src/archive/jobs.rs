@@ -77,7 +77,7 @@ impl Led {
     pub(super) fn regular_goal(&self, node: &Node, segments: &[SegmentSummary]) -> Offset {
         let (settings, committed) = (&self.stream.settings, self.replica.published_state().seen().decided.decided_end);
         match self.is_uploaded(node) {
-            true if node.replicas.archive.config.uploads_newest || settings.compact_enabled => committed,
+            true if node.replicas.archive.config.uploads_newest || settings.removes_single_messages() => committed,
             true => segments.last().map_or(Offset::ZERO, |newest| newest.offsets.start.min(committed)),
             false => Offset::ZERO,
         }
@@ -142,7 +142,7 @@ impl Led {
             log: log.as_ref().map(|log| log as &dyn LeaderLog),
             goal: if is_held { Offset::ZERO } else { goal },
             retention: limits_by_confirmed_clock(node, &settings),
-            is_compacted: settings.compact_enabled,
+            is_compacted: settings.replaces_messages(),
             needs_compacting: settings.compact_enabled && !is_held && node.compacted_archives.holds_back(key, &agreed),
             is_encrypted: settings.encryption,
             rewraps: lack.is_none()

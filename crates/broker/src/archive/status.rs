@@ -147,7 +147,7 @@ fn inflow_text(inflow: Inflow, agreed: &AgreedPartition) -> String {
 
 fn stay_text(settings: &StreamSettings) -> String {
     match settings.local_retention {
-        _ if settings.compact_enabled => "Archived files stay here, because the stream is compacted".to_owned(),
+        _ if settings.replaces_messages() => "Archived files stay here, because the stream is compacted".to_owned(),
         _ if !settings.tiered => "Archived files stay here, because the stream is not tiered".to_owned(),
         Some(age) => format!("Archived files are deleted here when they are {} old", duration_text(age)),
         None => "Archived files have no age limit here".to_owned(),

@@ -71,6 +71,8 @@ pub(crate) struct QueueInner {
 pub(super) struct WatchedReader {
     pub(super) reader: Arc<PartitionReader>,
     task: AbortHandle,
+    /// The removals of single messages up to here are known to the dispatcher.
+    removals_end: Offset,
 }
 
 impl Drop for WatchedReader {
@@ -193,7 +195,7 @@ impl ActiveQueue {
             inner.dispatcher.load(state, agreed_end);
             inner.dispatcher.set_readable_end(reader.stream_partition, reader.replica.readable_end(inner.isolation()));
             let task = tokio::spawn(follow_end(Arc::downgrade(self), Arc::clone(&reader))).abort_handle();
-            inner.readers.insert(reader.stream_partition, WatchedReader { reader, task });
+            inner.readers.insert(reader.stream_partition, WatchedReader { reader, task, removals_end: Offset::ZERO });
         });
     }
 
@@ -267,11 +269,15 @@ impl QueueInner {
         }
     }
 
-    /// Gives up the waiting messages that retention or a truncation has removed.
+    /// Gives up the waiting messages that the stream has removed.
     pub(crate) fn drop_removed(&mut self) {
-        for (stream_partition, WatchedReader { reader, .. }) in &self.readers {
-            if reader.may_deliver() {
-                self.dispatcher.drop_removed(*stream_partition, reader.log_start());
+        for (&stream_partition, watched) in self.readers.iter_mut().filter(|(_, it)| it.reader.may_deliver()) {
+            self.dispatcher.drop_removed(stream_partition, &(Offset::ZERO..watched.reader.log_start()));
+            let Some(removed) = watched.reader.replica.removals_since(&mut watched.removals_end) else { continue };
+            let unfinished = self.dispatcher.unfinished_offsets(stream_partition);
+            let removed = removed.read();
+            for offsets in unfinished.into_iter().flat_map(|offsets| removed.among(offsets)) {
+                self.dispatcher.drop_removed(stream_partition, &offsets);
             }
         }
     }

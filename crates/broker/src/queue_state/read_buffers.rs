@@ -93,6 +93,8 @@ pub(crate) struct Read {
     isolation: Isolation,
     /// Whether merged messages are left out.
     is_local: bool,
+    /// See the queue's setting of this name.
+    last_per_subject_before: Option<Offset>,
 }
 
 impl QueueInner {
@@ -131,7 +133,10 @@ impl QueueInner {
             return TakeStep::Again;
         }
 
+        // Only a read for new messages leaves out those that are not the last of their subjects.
+        let needs_own_read = is_new && self.queue.settings().last_per_subject_before.is_some_and(|end| start < end);
         let answers = |slot: &BufferSlot| match &slot.content {
+            _ if needs_own_read && !slot.is_new => false,
             Some(BufferContent { buffer: Ok(buffer), .. }) => buffer.covers(start),
             Some(BufferContent { buffer: Err(_), .. }) => slot.start == start,
             None => slot.is_new == is_new,
@@ -139,7 +144,7 @@ impl QueueInner {
         if let Some(position) =
             self.buffers.iter().position(|slot| slot.stream_partition == offer.stream_partition && answers(slot))
         {
-            let taken = self.take_from(position, reader.partition.route().stream.as_str(), &offer, goal);
+            let taken = self.take_from(position, &reader, &offer, goal);
             return taken.unwrap_or_else(|error| self.postpone(&offer, error));
         }
 
@@ -163,10 +168,17 @@ impl QueueInner {
             bytes_max,
             isolation: self.isolation(),
             is_local: self.queue.settings().is_local,
+            last_per_subject_before: self.queue.settings().last_per_subject_before,
         })
     }
 
-    fn take_from(&mut self, position: usize, stream: &str, offer: &Offer, goal: Goal) -> Result<TakeStep, Unreadable> {
+    fn take_from(
+        &mut self,
+        position: usize,
+        reader: &PartitionReader,
+        offer: &Offer,
+        goal: Goal,
+    ) -> Result<TakeStep, Unreadable> {
         let buffer = match &mut self.buffers[position].content {
             None => return Ok(TakeStep::Reading),
             Some(BufferContent { buffer: Ok(buffer), .. }) => buffer,
@@ -193,13 +205,13 @@ impl QueueInner {
             Some(wide) if is_too_large(&wide) => cut(cut_to.count)?,
             wide => wide,
         };
-        let batch = batch.ok_or(Unreadable::TRANSIENT)?;
+        let batch = reader.replica.without_removed(batch.ok_or(Unreadable::TRANSIENT)?)?;
         if is_too_large(&batch) {
             return Ok(TakeStep::Full);
         }
 
         let detail = self.dispatcher.detail_for(offer);
-        let slice = wanted_slice(&self.queue, stream, &batch, detail)?;
+        let slice = wanted_slice(&self.queue, reader.partition.route().stream.as_str(), &batch, detail)?;
         let Goal::Deliver { worker, want, .. } = goal else {
             self.dispatcher.look(offer, &slice);
             return Ok(TakeStep::Again);
@@ -240,10 +252,25 @@ impl Read {
     /// Fills the buffer, and wakes the workers that wait for a read. It uses the memory for reads of `owner`.
     pub(crate) async fn run(self, queue: Arc<ActiveQueue>, owner: Option<Owner>) {
         let is_new = self.offer.is_new();
-        let Self { reader, offer: Offer { stream_partition, offsets, .. }, bytes_max, isolation, is_local } = self;
+        let Self {
+            reader,
+            offer: Offer { stream_partition, offsets, .. },
+            bytes_max,
+            isolation,
+            is_local,
+            last_per_subject_before,
+        } = self;
         let mut read = reader.read(offsets.start, is_new, bytes_max, owner.as_ref(), isolation).await;
         for batch in read.iter_mut().flat_map(|read| &mut read.batches).filter(|it| is_local && it.is_merged()) {
             *batch = batch.emptied();
+        }
+
+        // A message that was delivered stays pending, whatever has followed it since.
+        if let Some(end) = last_per_subject_before.filter(|end| is_new && offsets.start < *end)
+            && let Ok(ReadBatches { batches, .. }) = &mut read
+            && let Err(failure) = reader.replica.keep_last_per_subject(batches, end).await
+        {
+            read = Err(failure.into());
         }
 
         let lasts = read.as_ref().is_ok_and(|it| it.had_room() && it.batches.iter().all(|it| !it.header().may_expire));

@@ -8,11 +8,17 @@ use liftbridge_auth::Authorized;
 use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::Queue;
 use liftbridge_queues::{AskProgress, Delivery, Progress, QueueError, RangeResult, Settlement, Take, TakeLimits};
-use liftbridge_types::BrokerId;
+use liftbridge_subject_index::{OffsetSet, SubjectFilter};
+use liftbridge_types::{BrokerId, Offset};
+use tokio::time::Instant;
 
 use super::UseQueue;
 use crate::broker::QueueCalls;
+use crate::jetstream_state::ConsumerNeeds;
 use crate::queue_state::ActiveQueue;
+
+/// How long retention waits for a consumer's state to be loaded and saved.
+const STATE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl QueueCalls<'_> {
     /// The JetStream consumers whose names as queues begin with this text, by name.
@@ -81,6 +87,38 @@ impl QueueCalls<'_> {
             0 => inner.worked_at.map(|worked_at| worked_at.elapsed()),
             _ => Some(Duration::ZERO),
         })
+    }
+
+    /// The messages that a consumer needs according to its saved state. This server must lead its stream. It loads the
+    /// queue only if what is `known` may be outdated. `None` if the state is not available now.
+    pub(crate) async fn needs_of_consumer(
+        self,
+        queue: &Arc<Queue>,
+        known: Option<&ConsumerNeeds>,
+    ) -> Option<ConsumerNeeds> {
+        let id = self.partitions_of(queue).pop()?.id;
+        let known = known.filter(|known| known.version == queue.version && known.head.is_some());
+        let active = match (self.node.queues.get(queue.id), known) {
+            (Some(active), Some(_)) => active,
+            (None, Some(known)) => return Some(known.clone()),
+            (_, None) => self.check_running().ok().map(|()| self.activate(queue))?,
+        };
+        let deadline = Instant::now() + STATE_TIMEOUT;
+        active.wait_until(deadline, |inner| (inner.reconciled_version >= queue.version).then_some(())).await?;
+        let mut receipt = None;
+        let needs = active.change(|inner| {
+            let is_current = inner.queue.version == queue.version && inner.serves(id.stream_partition);
+            let head = *inner.dispatcher.head(id.stream_partition).filter(|head| is_current && head.id == id)?;
+            if let Some(known) = known.filter(|known| known.head == Some(head)) {
+                return Some(known.clone());
+            }
+            receipt = inner.dispatcher.receipt(id.stream_partition);
+            let mut offsets = OffsetSet::from_iter(inner.dispatcher.unfinished_offsets(id.stream_partition));
+            offsets.insert(head.next_offset..Offset::MAX);
+            let filter = SubjectFilter(queue.settings().subjects.clone());
+            Some(ConsumerNeeds { version: queue.version, filter, offsets: Arc::new(offsets), head: Some(head) })
+        })?;
+        active.is_saved_by(deadline, receipt).await.then_some(needs)
     }
 
     fn leader_of_consumer(self, queue: &Queue) -> Result<BrokerId, QueueError> {

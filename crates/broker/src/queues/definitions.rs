@@ -392,6 +392,13 @@ impl QueueCalls<'_> {
                  end its sessions with `mqtt kick`, or skip its backlog with `queues seek`",
             ));
         }
+        // Its successor must get only the messages that it has not finished. Those would come twice otherwise, which is
+        // no reason to keep a consumer whose stream is in trouble.
+        if let Some(service) = self.node.jetstream_service().filter(|_| queue.settings().keeps_exhausted)
+            && let Err(reason) = service.remove_finished(queue).await
+        {
+            tracing::warn!(queue = ?queue.name.as_str(), reason, "acknowledged messages may stay in the stream");
+        }
         let removed = self.broker.reach(Command::RemoveQueue(queue.id)).await;
         removed.map_err(|error| error.translate(QueueError::Metadata, |_| None))
     }

@@ -99,7 +99,8 @@ impl ReadCalls<'_> {
 
         let replica = Arc::clone(target.partition.replica_for(purpose(is_follower)).ok_or(NotLed::NotLeader)?);
         // It would seem to be empty, and consumers would reset their positions.
-        if !replica.published_state().has_known_ends() {
+        // And a follower would still deliver what its leader has just removed.
+        if !replica.published_state().has_known_ends() || is_follower && replica.has_removals() {
             return Err(NotLed::NotLeader);
         }
         Ok(LedPartition {
@@ -130,6 +131,8 @@ impl LedPartition {
         let me = self.broker.id();
         if self.is_follower
             || self.replica.is_pausing()
+            // A follower learns of a removal later, and would still deliver that message.
+            || self.replica.has_removals()
             || !(status.log_start..=status.high_watermark).contains(&offset)
         {
             return Vec::new();

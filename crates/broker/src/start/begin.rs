@@ -169,6 +169,7 @@ pub(crate) async fn begin_node(
         tables: Default::default(),
         compute: compute_pool(),
         jetstream: OnceLock::new(),
+        sweeps: Default::default(),
         access: AccessNotifier::default(),
         late_relay: LateRelay::default(),
         settings: OnceLock::new(),

@@ -1,5 +1,6 @@
 //! The calls that create, update, pause and delete consumers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use liftbridge_auth::Action;
@@ -10,7 +11,7 @@ use liftbridge_types::{GroupId, Offset};
 use serde_json::{Value, json};
 
 use super::{Calling, Stream};
-use crate::consumers::{Consumer, Storage};
+use crate::consumers::{Consumer, Start, Storage};
 use crate::protocol::answers::{Clients, ConsumerState, add_pause};
 use crate::protocol::calls::{ConsumerName, CreateSubject};
 use crate::protocol::consumer_config::{ConsumerConfig, CreateAction, CreateRequest, DeliverPolicy};
@@ -19,6 +20,7 @@ use crate::protocol::filter::Filter;
 use crate::protocol::json::{self, Time};
 use crate::protocol::requests::PauseRequest;
 use crate::protocol::status::Sequences;
+use crate::protocol::stream_config::Retention;
 use crate::questions::{DeleteFromMemory, Find, Search};
 use crate::refusals::{queue_refused, refused};
 use crate::service::random_token;
@@ -34,11 +36,12 @@ impl Calling {
         let stream = self.stream_for(Action::Subscribe, subject.stream).await?;
         let request = CreateRequest::parse(subject, request, &stream.config, &random_token(NAME_LENGTH))?;
         let queue_name = ConsumerName { stream: subject.stream, name: &request.config.name }.queue_name();
-        if request.config.has_queue() {
+        if request.config.needs_queue(&stream.config) {
             self.require(Action::JoinConsumerGroup, &queue_name)?;
         }
         self.check_deliver_subject(&request.config)?;
         for _ in 0..ATTEMPTS_MAX {
+            self.check_work_queue(&stream, &queue_name, &request.config)?;
             let answer = match self.service.consumers.get(&queue_name) {
                 Some(before) => self.update(&stream, before, &request).await?,
                 None if request.action == CreateAction::Update => {
@@ -65,6 +68,16 @@ impl Calling {
         self.caller.admit_inbox(&config.deliver_subject).map_err(refused)
     }
 
+    /// If two clients pass this check at once, the metadata refuses the second one, which then comes here again.
+    fn check_work_queue(&self, stream: &Stream, queue_name: &str, config: &ConsumerConfig) -> Result<(), ApiError> {
+        if stream.config.retention != Retention::Workqueue {
+            return Ok(());
+        }
+        let queues = self.service.consumers.queues_of(&stream.config.name);
+        let mut others = queues.iter().filter(|queue| queue.name.as_str() != queue_name);
+        others.try_for_each(|other| config.check_apart_from(&other.settings().subjects))
+    }
+
     /// `None` if another client has created it meanwhile.
     #[boxed]
     async fn create(
@@ -78,12 +91,15 @@ impl Calling {
         {
             return Err(ApiError::new(400, 10026, "maximum consumers limit reached"));
         }
+        // It must not get the messages that were finished, or that had no consumer, a moment ago.
+        self.remove_finished(stream).await?;
         let start = self.start_of(stream, config).await?;
-        let created = if config.has_queue() {
+        let created = if config.needs_queue(&stream.config) {
             let name = GroupId::new(queue_name).map_err(invalid_consumer)?;
             let mut queue = Queue::new(name, Some(self.caller.owner().clone()), false);
-            let queued = QueuedStream { generation: 0, stream_id: stream.id(), starts: vec![start] };
+            let queued = QueuedStream { generation: 0, stream_id: stream.id(), starts: vec![start.offset] };
             queue.streams.insert(stream.agreed.name.clone(), queued);
+            queue.set_texts(fixed_settings(stream, start)).map_err(invalid_consumer)?;
             self.put_queue(None, queue, config).await?
         } else {
             let memory = self.service.consumers.begin_in_memory(start);
@@ -91,13 +107,21 @@ impl Calling {
         };
         let Some(consumer) = created else { return Ok(None) };
         // Its deliveries may have begun. But clients take the answer for what they will get, so it describes the start.
-        let state = ConsumerState::without_acks(Sequences { consumer_seq: 0, stream_seq: start.get() });
+        let state = ConsumerState::without_acks(Sequences { consumer_seq: 0, stream_seq: start.offset.get() });
         let clients = Clients { num_waiting: 0, ..self.service.clients_here(&consumer) };
         self.with_backlog(stream, consumer.info(state, clients)).await.map(Some)
     }
 
-    /// The offset where a new consumer begins.
-    async fn start_of(&self, stream: &Stream, config: &ConsumerConfig) -> Result<Offset, ApiError> {
+    async fn start_of(&self, stream: &Stream, config: &ConsumerConfig) -> Result<Start, ApiError> {
+        if config.deliver_policy == DeliverPolicy::LastPerSubject {
+            if config.needs_queue(&stream.config) {
+                self.check_removals_level()?;
+            }
+            let find = Find { stream: stream.id().get(), filter: config.filter().into(), search: Search::FirstOfLast };
+            let found = self.ask_leader(stream.id(), &find).await?;
+            let offset = Offset::new(found.offset.unwrap_or(found.end));
+            return Ok(Start { offset, last_per_subject_before: Offset::new(found.end) });
+        }
         let filter =
             if config.deliver_policy == DeliverPolicy::Last { config.filter().into() } else { Filter::default() };
         let last =
@@ -108,12 +132,12 @@ impl Calling {
             (DeliverPolicy::New, _) => last.end,
             _ => config.opt_start_seq.saturating_sub(1),
         };
-        if config.opt_start_seq > last.end + 1 && config.has_queue() {
+        if config.opt_start_seq > last.end + 1 && config.needs_queue(&stream.config) {
             let next = last.end + 1;
             let reason = format!("`opt_start_seq` is beyond the next sequence {next}: use `deliver_policy: new`");
             return Err(invalid_consumer(reason));
         }
-        Ok(Offset::new(start.max(last.start)))
+        Ok(Start { offset: Offset::new(start.max(last.start)), last_per_subject_before: Offset::ZERO })
     }
 
     /// `None` if another client has changed it meanwhile.
@@ -155,7 +179,18 @@ impl Calling {
         config: &ConsumerConfig,
     ) -> Result<Option<Arc<Consumer>>, ApiError> {
         match &before.storage {
-            Storage::Queue(queue) => self.put_queue(Some(Arc::clone(queue)), Queue::clone(queue), config).await,
+            Storage::Queue(queue) => {
+                let mut after = Queue::clone(queue);
+                if config.filter() != *before.filter {
+                    self.remove_finished(stream).await?;
+                }
+                // The messages that it has passed for their subjects would count as finished, and be removed. So it
+                // begins anew with all that the stream still has.
+                if stream.config.retention == Retention::Workqueue && config.widens_filter_of(&before.config) {
+                    after.streams.values_mut().for_each(|queued| queued.generation = 0);
+                }
+                self.put_queue(Some(Arc::clone(queue)), after, config).await
+            }
             Storage::Memory(memory) => {
                 self.service.consumers.put_in_memory(self.caller.owner(), &stream.agreed, config.clone(), memory)
             }
@@ -223,6 +258,18 @@ impl Calling {
         }
         Ok(json!({ "success": true }))
     }
+}
+
+/// The settings of a consumer's queue that no update changes.
+fn fixed_settings(stream: &Stream, start: Start) -> BTreeMap<String, String> {
+    let mut texts = BTreeMap::from([("api".to_owned(), "jetstream".to_owned())]);
+    if stream.config.retention != Retention::Limits {
+        texts.insert("keeps-exhausted".to_owned(), true.to_string());
+    }
+    if start.offset < start.last_per_subject_before {
+        texts.insert("last-per-subject-before".to_owned(), start.last_per_subject_before.to_string());
+    }
+    texts
 }
 
 fn busy() -> ApiError {

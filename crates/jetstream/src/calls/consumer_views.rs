@@ -42,7 +42,7 @@ impl Calling {
         let page = page.fit(&mut names, bytes_of);
         let queue_names = Vec::from_iter(names.iter().map(|name| ConsumerName { stream, name }.queue_name()));
         let known = queue_names.iter().filter_map(|name| self.service.consumers.get(name));
-        let queues = Vec::from_iter(known.filter(|consumer| consumer.config.has_queue()));
+        let queues = Vec::from_iter(known.filter(|consumer| consumer.is_queue()));
         let clients = self.service.clients_of(&queues).await;
         let in_memory = self.service.ask_all(&DescribeInMemory(queue_names)).await.into_iter().flatten();
 
@@ -153,8 +153,14 @@ impl Calling {
     #[boxed]
     pub(super) async fn with_backlog(&self, stream: &Stream, mut info: ConsumerInfo) -> Result<Value, ApiError> {
         let from = info.state.delivered.stream_seq;
-        let count =
-            CountBacklog { stream: stream.id().get(), filter: info.config.filter().into(), from, earlier: None };
+        let count = CountBacklog {
+            stream: stream.id().get(),
+            filter: info.config.filter().into(),
+            from,
+            last_per_subject_before: info.last_per_subject_before,
+            earlier: None,
+            delivered_count: 0,
+        };
         info.state.num_pending += self.ask_leader(stream.id(), &count).await?.count;
         let mut shown = info.shown(self.now());
         if stream.config.num_replicas > 1 {

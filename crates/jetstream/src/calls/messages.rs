@@ -1,44 +1,35 @@
 //! The calls that get one message of a stream.
 
-use std::time::Duration;
-
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use liftbridge_auth::{Action, Limit};
 use liftbridge_boxed::boxed;
-use liftbridge_broker::{Fetch, FetchError, FetchGoal, Fetched, Record, StartPosition, record_bytes};
-use liftbridge_nats::{ApiError, NatsMessage, write_header_block};
+use liftbridge_broker::{Fetch, FetchError, FetchGoal, Fetched, StartPosition};
+use liftbridge_nats::{ApiError, NatsMessage, extend_header_block};
 use liftbridge_types::{Offset, Timestamp};
 use serde_json::{Value, json};
 
 use super::{Calling, Stream};
-use crate::delivery::{fetch_of, subject_of};
+use crate::delivery::fetch_of;
 use crate::protocol::errors::message_not_found;
 use crate::protocol::json::Time;
 use crate::protocol::requests::{GetRequest, Wanted};
 use crate::protocol::status::Status;
-use crate::questions::{Find, Search, retry};
+use crate::questions::{Find, GetMessage, Got, Message, Search, retry};
 use crate::refusals::refused;
-
-/// How long one attempt waits for a message from the archive.
-const ARCHIVE_WAIT: Duration = Duration::from_secs(1);
 
 impl Calling {
     #[boxed]
     pub(super) async fn get_message(&self, name: &str, request: &[u8]) -> Result<Value, ApiError> {
         let stream = self.stream_for(Action::Subscribe, name).await?;
         let request = GetRequest::parse(request)?;
-        let record = self.find_message(&stream, &request).await?;
-        let subject = subject_of(&record, &stream.agreed.name);
-        let mut message = json!({ "subject": subject, "seq": record.offset.next().get(), "time": Time(record.time) });
-        let mut headers = Vec::new();
-        if request.wants_headers {
-            write_header_block(&record.headers, &[], &mut headers);
+        let found = self.find_message(&stream, &request).await?;
+        let time = Time(Timestamp::from_nanos(found.time_nanos));
+        let mut message =
+            json!({ "subject": found.subject.as_deref().unwrap_or(name), "seq": found.sequence, "time": time });
+        if request.wants_headers && !found.headers.0.is_empty() {
+            message["hdrs"] = json!(found.headers);
         }
-        for (field, bytes) in [("hdrs", &headers[..]), ("data", &record.value)] {
-            if !bytes.is_empty() {
-                message[field] = BASE64.encode(bytes).into();
-            }
+        if !found.payload.0.is_empty() {
+            message["data"] = json!(found.payload);
         }
         Ok(json!({ "message": message }))
     }
@@ -75,30 +66,25 @@ impl Calling {
             404 => Status::new(404, "Message Not Found"),
             _ => Status::of(&error),
         };
-        let record = self.find_message(&stream, &request).await.map_err(not_sent)?;
+        let found = self.find_message(&stream, &request).await.map_err(not_sent)?;
         let mut headers = Vec::new();
         if request.wants_headers {
-            let sequence = record.offset.next().get().to_string();
-            let time = Time(record.time).text();
+            let mut sequence = itoa::Buffer::new();
+            let time = Time(Timestamp::from_nanos(found.time_nanos)).text();
             let added = [
                 ("Nats-Stream", name),
-                ("Nats-Subject", subject_of(&record, &stream.agreed.name)),
-                ("Nats-Sequence", &sequence),
+                ("Nats-Subject", found.subject.as_deref().unwrap_or(name)),
+                ("Nats-Sequence", sequence.format(found.sequence)),
                 ("Nats-Time-Stamp", &time),
             ];
-            write_header_block(&record.headers, &added, &mut headers);
+            headers = extend_header_block(&found.headers.0, &added);
         }
-        self.service.send(&NatsMessage {
-            subject: inbox,
-            reply: None,
-            headers: Some(&headers),
-            payload: &record.value,
-        });
+        let message = NatsMessage { subject: inbox, reply: None, headers: Some(&headers), payload: &found.payload.0 };
+        self.service.send(&message);
         Ok(())
     }
 
-    #[boxed]
-    async fn find_message(&self, stream: &Stream, request: &GetRequest) -> Result<Record, ApiError> {
+    async fn find_message(&self, stream: &Stream, request: &GetRequest) -> Result<Message, ApiError> {
         self.wait_for_quota(Limit::Fetch, 0).await?;
         let search = match request.wanted {
             Wanted::At(offset) | Wanted::FirstFrom(offset) => Search::FirstFrom(offset.get()),
@@ -106,43 +92,18 @@ impl Calling {
             Wanted::Last => Search::Last,
         };
         let find = Find { stream: stream.id().get(), filter: request.subject.clone().into(), search };
-        let mut vanished = None;
-        loop {
-            let found = self.ask_leader(stream.id(), &find).await?.offset.map(Offset::new);
-            let is_wanted = |offset: &Offset| !matches!(request.wanted, Wanted::At(wanted) if wanted != *offset);
-            let offset = found.filter(is_wanted).filter(|_| found != vanished).ok_or_else(message_not_found)?;
-            if let Some(record) = self.read_message(stream, offset).await? {
-                self.caller.meter(Limit::Fetch).owe(record_bytes(&record) as u64);
-                return Ok(record);
+        let only_at = if let Wanted::At(offset) = request.wanted { Some(offset.get()) } else { None };
+        let damaged = "the message is damaged on the disk: see `liftbridge-admin cluster health`";
+        match self.ask_leader(stream.id(), &GetMessage { find, only_at }).await? {
+            Got::Message(found) => {
+                let bytes =
+                    found.subject.as_ref().map_or(0, String::len) + found.headers.0.len() + found.payload.0.len();
+                self.caller.meter(Limit::Fetch).owe(bytes as u64);
+                Ok(found)
             }
-            // A limit has removed it meanwhile. Another message may be the wanted one now.
-            vanished = found;
-            self.wait_for_quota(Limit::Requests, 1).await?;
+            Got::Nothing => Err(message_not_found()),
+            Got::Damage => Err(ApiError::new(503, 10077, damaged)),
         }
-    }
-
-    /// `None` if the message is gone.
-    async fn read_message(&self, stream: &Stream, offset: Offset) -> Result<Option<Record>, ApiError> {
-        let fetch = |goal| fetch_of(&stream.agreed.name, stream.id(), offset, goal);
-        let fetched = retry(|| {
-            Box::pin(async {
-                let fetched = self.fetch(fetch(FetchGoal::Few(1))).await?;
-                if fetched.next > offset {
-                    return Ok(fetched);
-                }
-                self.fetch(fetch(FetchGoal::Wait(ARCHIVE_WAIT))).await?;
-                Err(FetchError::unavailable(&"the message is on its way from the archive"))
-            })
-        });
-        let fetched = fetched.await?;
-        if fetched.is_damaged {
-            return Err(ApiError::new(
-                503,
-                10077,
-                "the message is damaged on the disk: see `liftbridge-admin cluster health`",
-            ));
-        }
-        Ok(fetched.records.into_iter().find(|record| record.offset == offset))
     }
 
     /// The offset of the first message that is at least as new as this time.

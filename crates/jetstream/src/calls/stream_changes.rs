@@ -1,26 +1,25 @@
-//! The calls that create, update, purge and delete streams.
+//! The calls that create, update and delete streams.
 
 use liftbridge_auth::Action;
 use liftbridge_boxed::boxed;
 use liftbridge_broker::{
     AlterStream, ChangeStreamError, CreateStream, CreateStreamError, DeleteStream, MoveReplicas, ReplicaChange,
-    ReplicationFactor, TrimStream,
+    ReplicationFactor,
 };
 use liftbridge_nats::ApiError;
-use liftbridge_types::{JetStreamSettings, LogPosition, Offset, Subject};
+use liftbridge_types::{JetStreamSettings, Subject};
 use serde_json::{Value, json};
 
 use super::{Calling, Stream};
 use crate::protocol::errors::{invalid_stream, stream_not_found};
-use crate::protocol::requests::PurgeRequest;
 use crate::protocol::stream_config::StreamConfig;
-use crate::questions::{PlanPurge, StoreStart};
+use crate::questions::StoreLimited;
 use crate::refusals::refused;
 
 impl Calling {
     #[boxed]
     pub(super) async fn create_stream(&self, name: &str, request: &[u8]) -> Result<Value, ApiError> {
-        let config = StreamConfig::of_request(name, request)?;
+        let config = self.config_of(name, request)?;
         let create = CreateStream {
             name: config.stream_name()?,
             // Every stream has one subject of its own. This one does not listen to it.
@@ -38,10 +37,11 @@ impl Calling {
             created.or_else(|error| error_of_creation(&error).map_or(Ok(()), Err))?;
         }
         let in_use = |reason| ApiError::new(400, 10058, format!("stream name already in use {reason}"));
-        let Some(stream) = broker.jetstream().find_stream(name).await.and_then(Stream::of) else {
+        let Some(stream) = broker.jetstream().find_stream(name).await.and_then(|agreed| self.with_config(agreed))
+        else {
             return Err(in_use("by a stream that JetStream's API has not created: choose another name"));
         };
-        if stream.config != config {
+        if *stream.config != config {
             return Err(in_use("with a different configuration"));
         }
         let mut answer = self.describe_stream(&stream).await?;
@@ -55,9 +55,9 @@ impl Calling {
 
     #[boxed]
     pub(super) async fn update_stream(&self, name: &str, request: &[u8]) -> Result<Value, ApiError> {
-        let config = StreamConfig::of_request(name, request)?;
+        let config = self.config_of(name, request)?;
         let before = self.stream_for(Action::AlterStream, name).await?;
-        if config == before.config {
+        if config == *before.config {
             return self.describe_stream(&before).await;
         }
         config.check_update_of(&before.config)?;
@@ -67,22 +67,32 @@ impl Calling {
         self.move_replicas(&before, &config, Trial::Only).await?;
 
         // What a limit hides must not return when the limit is raised. The second time covers what it hid in between.
-        self.store_start(&before).await?;
+        if before.config.has_limit() {
+            self.store_limited(&before).await?;
+        }
         let broker = &self.service.broker;
         let altered = self.caller.change(alter, |it| broker.streams().alter_stream(it)).await.map_err(refused)?;
         altered.map_err(|error| error_of_change(&error))?;
-        self.store_start(&before).await?;
+        if before.config.has_limit() || config.has_limit() {
+            self.store_limited(&before).await?;
+        }
         self.move_replicas(&before, &config, Trial::No).await?;
 
-        let after = broker.jetstream().stream(name).and_then(Stream::of).ok_or_else(stream_not_found)?;
+        let after =
+            broker.jetstream().stream(name).and_then(|agreed| self.with_config(agreed)).ok_or_else(stream_not_found)?;
         self.describe_stream(&after).await
     }
 
-    async fn store_start(&self, stream: &Stream) -> Result<(), ApiError> {
-        if stream.config.has_limit() {
-            self.ask_leader(stream.id(), &StoreStart { stream: stream.id().get() }).await?;
+    fn config_of(&self, name: &str, request: &[u8]) -> Result<StreamConfig, ApiError> {
+        let config = StreamConfig::of_request(name, request)?;
+        if config.needs_removals() {
+            self.check_removals_level()?;
         }
-        Ok(())
+        Ok(config)
+    }
+
+    async fn store_limited(&self, stream: &Stream) -> Result<(), ApiError> {
+        self.ask_leader(stream.id(), &StoreLimited { stream: stream.id().get() }).await
     }
 
     #[boxed]
@@ -103,23 +113,6 @@ impl Calling {
         let deleted = self.caller.change(request, |it| self.service.broker.streams().delete_stream(it)).await;
         deleted.map_err(refused)?.map_err(|error| error_of_change(&error))?;
         Ok(json!({ "success": true }))
-    }
-
-    #[boxed]
-    pub(super) async fn purge_stream(&self, name: &str, request: &[u8]) -> Result<Value, ApiError> {
-        let stream = self.stream_for(Action::TrimPartition, name).await?;
-        let request = PurgeRequest::parse(request)?;
-        if stream.config.deny_purge {
-            return Err(ApiError::new(500, 10110, "stream purge not permitted"));
-        }
-        let plan = self.ask_leader(stream.id(), &PlanPurge { stream: stream.id().get(), request }).await?;
-        let start = Offset::new(plan.start);
-        if start > Offset::ZERO {
-            let trim = TrimStream { name: name.to_owned(), partition: None, before: LogPosition::Offset(start) };
-            let trimmed = self.caller.change(trim, |it| self.service.broker.admin().trim_stream(it)).await;
-            trimmed.map_err(refused)?.map_err(|error| ApiError::of(&error))?;
-        }
-        Ok(json!({ "success": true, "purged": plan.count }))
     }
 }
 

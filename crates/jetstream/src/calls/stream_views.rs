@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt, stream};
 use liftbridge_auth::Action;
@@ -10,17 +11,20 @@ use liftbridge_gate::Need;
 use liftbridge_nats::{API_LEVEL, ApiError};
 use liftbridge_types::BrokerId;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use super::{Calling, Stream};
 use crate::protocol::answers::{Page, StreamState};
 use crate::protocol::json::{self, Time};
 use crate::protocol::requests::{InfoRequest, ListRequest, optional_subject};
-use crate::protocol::stream_config::UNLIMITED;
+use crate::protocol::stream_config::{StreamConfig, UNLIMITED};
 use crate::questions::{AskState, CountInMemory, SubjectsPage};
 use crate::refusals::refused;
 
 /// How many leaders one call asks at a time.
 pub(super) const QUESTIONS_AT_ONCE: usize = 256;
+/// How long a question about a stream waits for its finished messages to be removed.
+const FINISHED_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// For each id of a stream, the consumers that all servers have in their memory.
 pub(super) struct InMemoryCounts(Vec<BTreeMap<u64, usize>>);
@@ -66,7 +70,7 @@ impl Calling {
         let request: ListRequest = json::parse(request)?;
         let mut streams = self.visible_streams(&request.subject)?;
         let page = Page::cut(&mut streams, request.offset, Page::DETAILS);
-        let page = page.fit(&mut streams, |stream| json::write(&stream.config).len());
+        let page = page.fit(&mut streams, |stream| json::write(&*stream.config).len());
         let in_memory = self.count_in_memory().await;
         let mut described = Vec::new();
         let mut missing = Vec::new();
@@ -88,13 +92,16 @@ impl Calling {
         self.require(Action::FetchMetadata, name)?;
         let stream = self.stream_for(Action::FetchMetadata, name).await?;
         let request: InfoRequest = json::parse(request)?;
-        let Some(subject) = optional_subject(&request.subjects_filter)? else {
-            return Ok(Page::default().around(self.describe_stream(&stream).await?));
-        };
+        // The state follows the client's acks, as in nats-server. A stream that cannot be written still has a state.
+        let _ = timeout(FINISHED_TIMEOUT, self.remove_finished(&stream)).await;
+        let subject = optional_subject(&request.subjects_filter)?;
         // Subjects are a part of the messages.
-        self.require(Action::Subscribe, name)?;
-        let subjects = Some(SubjectsPage { filter: Some(subject).into(), offset: request.offset });
-        let answer = self.ask_leader(stream.id(), &AskState { stream: stream.id().get(), subjects }).await?;
+        if subject.is_some() {
+            self.require(Action::Subscribe, name)?;
+        }
+        let subjects = subject.map(|subject| SubjectsPage { filter: Some(subject).into(), offset: request.offset });
+        let question = AskState { subjects, lists_deleted: request.deleted_details, ..AskState::of(stream.id()) };
+        let answer = self.ask_leader(stream.id(), &question).await?;
         Ok(answer.page.around(self.described(&stream, answer.state, &self.count_in_memory().await)))
     }
 
@@ -106,15 +113,14 @@ impl Calling {
 
     #[boxed]
     async fn state_of(&self, stream: &Stream) -> Result<StreamState, ApiError> {
-        Ok(self.ask_leader(stream.id(), &AskState { stream: stream.id().get(), subjects: None }).await?.state)
+        Ok(self.ask_leader(stream.id(), &AskState::of(stream.id())).await?.state)
     }
 
     /// The state of each stream. `None` if its leader cannot tell now.
     async fn present_states(&self, streams: &[Stream]) -> Vec<Option<StreamState>> {
         let ask = |id| {
             async move {
-                let question = AskState { stream: liftbridge_types::StreamId::get(id), subjects: None };
-                self.service.ask_present_leader(id, None, &question).await.ok().map(|answer| answer.state)
+                self.service.ask_present_leader(id, None, &AskState::of(id)).await.ok().map(|answer| answer.state)
             }
             .boxed()
         };
@@ -131,7 +137,7 @@ impl Calling {
         let has_subject = |stream: &Stream| {
             wanted.as_ref().is_none_or(|wanted| stream.config.parsed_subjects().iter().any(|own| own.overlaps(wanted)))
         };
-        Ok(streams.into_iter().filter_map(Stream::of).filter(has_subject).collect())
+        Ok(streams.into_iter().filter_map(|agreed| self.with_config(agreed)).filter(has_subject).collect())
     }
 
     pub(super) async fn count_in_memory(&self) -> InMemoryCounts {
@@ -146,7 +152,7 @@ impl Calling {
     fn described(&self, stream: &Stream, mut state: StreamState, in_memory: &InMemoryCounts) -> Value {
         state.consumer_count = self.consumer_count(stream, in_memory);
         json!({
-            "config": stream.config.clone().shown(),
+            "config": StreamConfig::clone(&stream.config).shown(),
             "created": Time(stream.agreed.created_at),
             "state": state,
             "cluster": self.servers_of(stream),

@@ -1,5 +1,6 @@
 //! Takes the next messages of a consumer from its queue, or from its position in memory.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use super::{fetch_of, subject_of};
 use crate::consumers::{Consumer, InMemory, Storage};
 use crate::protocol::consumer_config::AckPolicy;
 use crate::protocol::status::Sequences;
-use crate::questions::{Backlog, CountBacklog, Find, Search};
+use crate::questions::{Backlog, CountBacklog, Find, KeepLastPerSubject, Search};
 use crate::service::Service;
 
 /// The most messages of one take, and about its most bytes.
@@ -253,7 +254,7 @@ impl Feed {
         if is_short {
             self.estimates_until = None;
         }
-        let backlog = self.count_or_estimate(caller, from).await?;
+        let backlog = self.count_or_estimate(caller, from, taken).await?;
         taken.set_pending(backlog);
         let has_repetitions = taken.messages.iter().any(|message| message.deliveries > 1);
         Ok(if is_short && backlog == 0 && !has_repetitions { Supply::Drained } else { Supply::Likely })
@@ -277,7 +278,7 @@ impl Feed {
         let found = self.service.ask_present_leader(consumer.stream_id, Some(caller.owner()), &find).await;
         let found = found.map_err(unavailable)?;
         let Some(first) = found.offset.map(Offset::new) else {
-            self.backlog = Some(Backlog { offsets: found.end..found.end, count: 0 });
+            self.backlog = Some(Backlog::none_from(found.end));
             taken.read = Some(Read { next: Offset::new(found.end.max(delivered.stream_seq)), _turn: turn });
             return Ok(Supply::Drained);
         };
@@ -289,18 +290,42 @@ impl Feed {
             return Err(unavailable(format!("the offsets {} to {} are damaged", fetched.start, fetched.next)));
         }
         let is_wanted = |record: &Record| consumer.filter.matches(subject_of(record, &consumer.stream));
-        for (record, consumer_seq) in fetched.records.into_iter().filter(is_wanted).zip(delivered.consumer_seq + 1..) {
+        let mut records = Vec::from_iter(fetched.records.into_iter().filter(is_wanted));
+        let wanted_count = records.len();
+        self.keep_last_per_subject(caller, &mut records).await?;
+        // A message that was left out may have a successor that the fetch has not seen.
+        let has_reached_end = fetched.next >= fetched.high_watermark && records.len() == wanted_count;
+        for (record, consumer_seq) in records.into_iter().zip(delivered.consumer_seq + 1..) {
             taken.messages.push(Outgoing { record, deliveries: 1, consumer_seq, pending: 0 });
         }
         let next = fetched.next.max(first);
         taken.read = Some(Read { next, _turn: turn });
-        let backlog = self.count_backlog(caller, next).await?;
+        // A later count would never be 0 while publishers are busy, and clients end a listing of keys only at 0.
+        let backlog = match has_reached_end {
+            true => self.backlog.insert(Backlog::none_from(next.get())).count,
+            false => self.count_backlog(caller, next, taken).await?,
+        };
         taken.set_pending(backlog);
         Ok(match backlog {
             0 => Supply::Drained,
             _ if next == first => Supply::Coming,
             _ => Supply::Likely,
         })
+    }
+
+    /// Leaves out the older values with which the stream began, for a consumer that wants only the last ones.
+    async fn keep_last_per_subject(&self, caller: &Caller, records: &mut Vec<Record>) -> Result<(), TakeError> {
+        let Consumer { stream, stream_id, .. } = &*self.consumer;
+        let end = self.consumer.last_per_subject_before();
+        let older = records.iter().take_while(|record| record.offset < end);
+        let subjects = BTreeSet::from_iter(older.map(|record| subject_of(record, stream).to_owned()));
+        if !subjects.is_empty() {
+            let question = KeepLastPerSubject { stream: stream_id.get(), end: end.get(), subjects };
+            let lasts = self.service.ask_present_leader(*stream_id, Some(caller.owner()), &question).await;
+            let lasts = lasts.map_err(unavailable)?;
+            records.retain(|record| record.offset >= end || lasts.contains(&record.offset.get()));
+        }
+        Ok(())
     }
 
     /// With `ack_policy: all`, the ack of a later message would finish those that were lost on their way here. So all
@@ -324,9 +349,9 @@ impl Feed {
     }
 
     /// While the index is being rebuilt, a queue goes on with a count that ignores its filter.
-    async fn count_or_estimate(&mut self, caller: &Caller, from: Offset) -> Result<u64, TakeError> {
+    async fn count_or_estimate(&mut self, caller: &Caller, from: Offset, taken: &Taken) -> Result<u64, TakeError> {
         if self.estimates_until.is_none_or(|end| end <= Instant::now()) {
-            if let Ok(count) = self.count_backlog(caller, from).await {
+            if let Ok(count) = self.count_backlog(caller, from, taken).await {
                 return Ok(count);
             }
             self.estimates_until = Some(Instant::now() + ESTIMATE_TIME);
@@ -336,11 +361,18 @@ impl Feed {
         Ok(self.service.broker.reading().fetch(request).await.map_err(unavailable)?.high_watermark.since(from))
     }
 
-    /// How many messages there are for the consumer from this offset on.
-    async fn count_backlog(&mut self, caller: &Caller, from: Offset) -> Result<u64, TakeError> {
+    /// How many messages there are for the consumer from this offset on, which lies behind those that are `taken`.
+    async fn count_backlog(&mut self, caller: &Caller, from: Offset, taken: &Taken) -> Result<u64, TakeError> {
         let stream = self.consumer.stream_id;
         let filter = self.consumer.filter.clone();
-        let question = CountBacklog { stream: stream.get(), filter, from: from.get(), earlier: self.backlog.take() };
+        let question = CountBacklog {
+            stream: stream.get(),
+            filter,
+            from: from.get(),
+            last_per_subject_before: self.consumer.last_per_subject_before().get(),
+            earlier: self.backlog.take(),
+            delivered_count: taken.messages.iter().filter(|message| message.deliveries == 1).count() as u64,
+        };
         let backlog = self.service.ask_present_leader(stream, Some(caller.owner()), &question).await;
         Ok(self.backlog.insert(backlog.map_err(unavailable)?).count)
     }

@@ -56,7 +56,7 @@ impl Pulls {
         let denied = |refusal| Status::of(&refused(refusal));
         caller.confirm(&Need::on(Action::Subscribe, name.stream)).map_err(denied)?;
         let consumer = service.consumers.get(&name.queue_name()).ok_or_else(Status::no_responders)?;
-        if consumer.config.has_queue() {
+        if consumer.is_queue() {
             caller.confirm(&Need::on(Action::JoinConsumerGroup, &consumer.queue_name)).map_err(denied)?;
         }
         let request = PullRequest::parse(request)?;

@@ -14,6 +14,9 @@ use super::consumer_config::ConsumerConfig;
 use super::json::{Time, is_default};
 use super::status::Sequences;
 
+/// An answer lists at most this many sequences of deleted messages, so that it fits into a message.
+const DELETED_LISTED_MAX: usize = 25_000;
+
 /// The text of the answer to a call.
 pub(crate) fn answer_to(call: Call<'_>, result: Result<Value, ApiError>) -> String {
     let mut answer = result.unwrap_or_else(|error| json!({ "error": error }));
@@ -84,6 +87,9 @@ pub(crate) struct StreamState {
     /// The sequences between the first and the last one that have no message.
     #[serde(default, skip_serializing_if = "is_default")]
     num_deleted: u64,
+    /// The first ones of those, if they were asked for.
+    #[serde(default, skip_serializing_if = "is_default")]
+    deleted: Vec<u64>,
     /// The number of messages for each subject that was asked for.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) subjects: BTreeMap<String, u64>,
@@ -93,7 +99,7 @@ pub(crate) struct StreamState {
 impl StreamState {
     /// The state without the subjects and the consumers.
     pub(crate) fn of(index: &SubjectIndex) -> Self {
-        let last_seq = index.end().get();
+        let last_seq = index.sequence_end().get();
         // A stream that has lost all of its messages names the next sequence as its first.
         let no_first = if last_seq == 0 { 0 } else { last_seq + 1 };
         Self {
@@ -104,10 +110,20 @@ impl StreamState {
             last_seq,
             last_ts: Time::text_of(index.last_time().map(Time)),
             num_subjects: index.subject_count(),
-            num_deleted: index.first().map_or(0, |(first, _)| index.end().since(first).saturating_sub(index.count())),
+            num_deleted: index
+                .first()
+                .map_or(0, |(first, _)| index.sequence_end().since(first).saturating_sub(index.count())),
+            deleted: Vec::new(),
             subjects: BTreeMap::new(),
             consumer_count: 0,
         }
+    }
+
+    pub(crate) fn list_deleted(&mut self, index: &SubjectIndex) {
+        let Some((first, _)) = index.first() else { return };
+        let removed = index.removed().read();
+        let sequences = removed.among(first..index.sequence_end()).flat_map(|it| it.start.get() + 1..=it.end.get());
+        self.deleted = sequences.take(DELETED_LISTED_MAX).collect();
     }
 }
 
@@ -173,6 +189,9 @@ pub(crate) struct ConsumerInfo {
     pub(crate) config: ConsumerConfig,
     pub(crate) state: ConsumerState,
     pub(crate) clients: Clients,
+    /// See `Consumer::last_per_subject_before`.
+    #[serde(default)]
+    pub(crate) last_per_subject_before: u64,
 }
 
 impl ConsumerInfo {

@@ -25,6 +25,7 @@ pub(crate) enum Call<'a> {
     StreamDelete(&'a str),
     StreamPurge(&'a str),
     MessageGet(&'a str),
+    MessageDelete(&'a str),
     ConsumerNames(&'a str),
     ConsumerList(&'a str),
     ConsumerCreate(CreateSubject<'a>),
@@ -92,6 +93,7 @@ impl<'a> Call<'a> {
             ["STREAM", "DELETE", stream] => Self::StreamDelete(stream),
             ["STREAM", "PURGE", stream] => Self::StreamPurge(stream),
             ["STREAM", "MSG", "GET", stream] => Self::MessageGet(stream),
+            ["STREAM", "MSG", "DELETE", stream] => Self::MessageDelete(stream),
             ["CONSUMER", "NAMES", stream] => Self::ConsumerNames(stream),
             ["CONSUMER", "LIST", stream] => Self::ConsumerList(stream),
             ["CONSUMER", "CREATE", stream] => Self::ConsumerCreate(create(stream, None, None)),
@@ -121,6 +123,7 @@ impl<'a> Call<'a> {
             Self::StreamDelete(_) => "stream_delete",
             Self::StreamPurge(_) => "stream_purge",
             Self::MessageGet(_) => "stream_msg_get",
+            Self::MessageDelete(_) => "stream_msg_delete",
             Self::ConsumerNames(_) => "consumer_names",
             Self::ConsumerList(_) => "consumer_list",
             Self::ConsumerCreate(_) => "consumer_create",
@@ -134,7 +137,6 @@ impl<'a> Call<'a> {
 
 fn alternative_to(tokens: &[&str]) -> &'static str {
     match tokens {
-        ["STREAM", "MSG", "DELETE", ..] => "deleting one message is not supported: purge up to a sequence instead",
         ["STREAM", "SNAPSHOT" | "RESTORE", ..] => {
             "snapshots are not supported: use `liftbridge-admin backup` and `liftbridge-admin restore`"
         }

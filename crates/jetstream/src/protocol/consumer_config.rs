@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::calls::{ConsumerName, CreateSubject};
 use super::errors::{check, invalid_consumer, invalid_stream, name_mismatch, unless};
 use super::json::{self, Fields, Time, Unsupported, is_default};
-use super::stream_config::{SUBJECTS_MAX, StreamConfig, UNLIMITED, reachable_subject, values};
+use super::stream_config::{Retention, SUBJECTS_MAX, StreamConfig, UNLIMITED, reachable_subject, values};
 
 /// The text of a queue that stores the configuration.
 const STORED_AS: &str = "liftbridge.jetstream";
@@ -149,6 +149,7 @@ impl CreateRequest {
         config.check_limits(stream)?;
         config.check_start()?;
         config.check_filters()?;
+        config.check_retention(stream)?;
         Ok(Self { config, action: written.action })
     }
 }
@@ -254,18 +255,50 @@ impl ConsumerConfig {
         ];
         check(400, &rules)?;
         let paced = "`replay_policy: original` is not supported: pace the messages by their timestamps in the client";
-        let per_subject = "`deliver_policy: last_per_subject` is not supported: get the last message of each subject";
+        check(500, &[unless(self.replay_policy == ReplayPolicy::Original, 10012, paced)])
+    }
+
+    fn check_retention(&self, stream: &StreamConfig) -> Result<(), ApiError> {
+        if stream.retention != Retention::Workqueue {
+            return Ok(());
+        }
+        let pulls_without_acks = !self.is_push() && self.ack_policy == AckPolicy::None;
         let rules = [
-            unless(self.replay_policy == ReplayPolicy::Original, 10012, paced),
-            unless(self.deliver_policy == DeliverPolicy::LastPerSubject, 10012, per_subject),
+            unless(pulls_without_acks, 10084, "consumer in pull mode requires explicit ack policy on workqueue stream"),
+            unless(self.ack_policy != AckPolicy::Explicit, 10098, "workqueue stream requires explicit ack"),
+            unless(
+                self.deliver_policy != DeliverPolicy::All,
+                10101,
+                "consumer must be deliver all on workqueue stream",
+            ),
         ];
-        check(500, &rules)
+        check(400, &rules)
+    }
+
+    /// Checks that it can get no message of another consumer of the same work queue, which has these filters.
+    pub(crate) fn check_apart_from(&self, others: &[Subject]) -> Result<(), ApiError> {
+        let SubjectFilter(own) = self.filter();
+        let overlaps = others.is_empty() || own.iter().any(|own| others.iter().any(|other| own.overlaps(other)));
+        let rules = [
+            unless(own.is_empty(), 10099, "multiple non-filtered consumers not allowed on workqueue stream"),
+            unless(overlaps, 10100, "filtered consumer not unique on workqueue stream"),
+        ];
+        check(400, &rules)
+    }
+
+    /// Whether it may match a subject that it did not match `before`.
+    pub(crate) fn widens_filter_of(&self, before: &Self) -> bool {
+        let before = before.filter();
+        let is_known = |own: &Subject| before.0.iter().any(|known| covers(known, own));
+        let SubjectFilter(own) = self.filter();
+        !before.matches_all() && (own.is_empty() || !own.iter().all(is_known))
     }
 
     fn check_start(&self) -> Result<(), ApiError> {
         let policy = match self.deliver_policy {
             DeliverPolicy::All => "all",
-            DeliverPolicy::Last | DeliverPolicy::LastPerSubject => "last",
+            DeliverPolicy::Last => "last",
+            DeliverPolicy::LastPerSubject => "last per subject",
             DeliverPolicy::New => "new",
             DeliverPolicy::ByStartSequence => "by start sequence",
             DeliverPolicy::ByStartTime => "by start time",
@@ -279,7 +312,10 @@ impl ConsumerConfig {
             Err(ApiError::new(400, 10094, text))
         };
         check_option("start sequence", self.opt_start_seq > 0, DeliverPolicy::ByStartSequence)?;
-        check_option("start time", self.opt_start_time.is_some(), DeliverPolicy::ByStartTime)
+        check_option("start time", self.opt_start_time.is_some(), DeliverPolicy::ByStartTime)?;
+        let lacks_filter = self.deliver_policy == DeliverPolicy::LastPerSubject && self.filter_texts().count() == 0;
+        let text = "consumer delivery policy is deliver last per subject, but optional filter subject is not set";
+        check(400, &[unless(lacks_filter, 10094, text)])
     }
 
     fn check_filters(&self) -> Result<(), ApiError> {
@@ -325,9 +361,10 @@ impl ConsumerConfig {
         !self.deliver_subject.is_empty()
     }
 
-    /// Whether it is a queue. Any other consumer lives only in the memory of one server.
-    pub(crate) fn has_queue(&self) -> bool {
-        !self.durable_name.is_empty() || self.ack_policy != AckPolicy::None
+    /// Whether it becomes a queue. Any other consumer lives only in the memory of one server, where the leader of an
+    /// interest stream would not see which messages it needs.
+    pub(crate) fn needs_queue(&self, stream: &StreamConfig) -> bool {
+        !self.durable_name.is_empty() || self.ack_policy != AckPolicy::None || stream.retention != Retention::Limits
     }
 
     pub(crate) fn filter(&self) -> SubjectFilter {
@@ -394,6 +431,13 @@ impl ConsumerConfig {
 /// `None` for a time that is not set.
 pub(crate) fn duration_of(nanos: i64) -> Option<Duration> {
     u64::try_from(nanos).ok().filter(|nanos| *nanos > 0).map(Duration::from_nanos)
+}
+
+/// Whether `wide` matches all subjects that `narrow` matches.
+fn covers(wide: &Subject, narrow: &Subject) -> bool {
+    // Only `>` takes the place of `>`. Any other wildcard of `narrow` is matched as if it were a token.
+    let is_open = |subject: &Subject| subject.as_str().rsplit('.').next() == Some(">");
+    wide.matches(narrow.as_str()) && (is_open(wide) || !is_open(narrow))
 }
 
 #[cfg(test)]

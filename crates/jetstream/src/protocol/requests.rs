@@ -1,7 +1,7 @@
 //! The requests that have no configuration.
 
 use liftbridge_nats::ApiError;
-use liftbridge_subject_index::{NotLoaded, SubjectIndex};
+use liftbridge_subject_index::{NotLoaded, SubjectFilter, SubjectIndex};
 use liftbridge_types::{Offset, Subject};
 use serde::{Deserialize, Serialize};
 
@@ -32,9 +32,8 @@ pub(crate) struct ListRequest {
 pub(crate) struct InfoRequest {
     pub(crate) offset: usize,
     pub(crate) subjects_filter: String,
-    /// Asks for the sequences of deleted messages. No message is deleted between the first and the last one.
-    #[serde(rename = "deleted_details")]
-    _deleted_details: bool,
+    /// Asks for the sequences without a message between the first and the last one.
+    pub(crate) deleted_details: bool,
 }
 
 /// Pauses a consumer until this time, or resumes it.
@@ -44,12 +43,12 @@ pub(crate) struct PauseRequest {
     pub(crate) pause_until: Option<Time>,
 }
 
-/// Removes the oldest messages of a stream.
+/// Removes the oldest messages of a stream, or of some of its subjects.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct PurgeRequest {
-    seq: u64,
-    keep: u64,
+    pub(crate) seq: u64,
+    pub(crate) keep: u64,
     filter: String,
 }
 
@@ -59,21 +58,41 @@ impl PurgeRequest {
         if request.seq > 0 && request.keep > 0 {
             return Err(ApiError::bad_request("a purge has either `seq` or `keep`"));
         }
-        if !["", ">"].contains(&request.filter.as_str()) {
-            return Err(ApiError::bad_request(
-                "`filter` is not supported: purge all subjects up to a sequence instead",
-            ));
-        }
         Ok(request)
     }
 
-    /// The first offset that stays.
+    /// `None` if it is for all subjects.
+    pub(crate) fn subject(&self) -> Result<Option<Subject>, ApiError> {
+        Ok(optional_subject(&self.filter)?.filter(|subject| subject.as_str() != ">"))
+    }
+
+    /// The messages from this offset on stay, whatever `keep` says.
+    pub(crate) fn end(&self) -> Offset {
+        self.seq.checked_sub(1).map_or(Offset::MAX, Offset::new)
+    }
+
+    /// The first offset that stays, if it is for all subjects.
     pub(crate) fn new_start(&self, index: &SubjectIndex) -> Result<Offset, NotLoaded> {
-        match self.seq.checked_sub(1) {
-            Some(offset) => Ok(Offset::new(offset).min(index.end())),
-            None if self.keep == 0 => Ok(index.end()),
-            None => index.start_of_last(self.keep),
+        if self.keep > 0 {
+            return index.start_of_last(&SubjectFilter::default(), self.keep);
         }
+        // The removal records behind the last message stay, because they have its sequence.
+        Ok(self.end().min(index.sequence_end()))
+    }
+}
+
+/// Deletes one message.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct DeleteRequest {
+    pub(crate) seq: u64,
+    pub(crate) no_erase: bool,
+}
+
+impl DeleteRequest {
+    pub(crate) fn parse(request: &[u8]) -> Result<Self, ApiError> {
+        let fields = json::fields_of(request)?;
+        if fields.is_empty() { Err(ApiError::bad_request("bad request")) } else { json::read(fields) }
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use liftbridge_nats::ApiError;
 use liftbridge_types::{
-    DiscardPolicy, JetStreamSettings, SettingOverrides, StreamName, Subject, SyncPolicy, TopicConfigs,
+    DiscardPolicy, JetStreamSettings, RetentionPolicy, SettingOverrides, StreamName, Subject, SyncPolicy, TopicConfigs,
 };
 use serde::{Deserialize, Serialize};
 
@@ -31,14 +31,11 @@ const UNSUPPORTED: &[Unsupported] = &[
     Unsupported { field: "placement", alternative: "move the replicas with the command `liftbridge-admin`" },
     Unsupported { field: "first_seq", alternative: "leave it out, and the first sequence is 1" },
     Unsupported { field: "sealed", alternative: "use `liftbridge-admin streams set-readonly`" },
-    Unsupported { field: "subject_delete_marker_ttl", alternative: "leave it out" },
+    Unsupported { field: "subject_delete_marker_ttl", alternative: "leave it out, and set `allow_msg_ttl` instead" },
     Unsupported { field: "allow_msg_counter", alternative: "publish with an expected sequence" },
     Unsupported { field: "allow_msg_schedules", alternative: "delay a message with the header `Liftbridge-Delay`" },
-    Unsupported { field: "allow_rollup_hdrs", alternative: NO_BUCKETS },
-    Unsupported { field: "discard_new_per_subject", alternative: "use `discard: new` with `max_msgs`" },
     Unsupported { field: "template_owner", alternative: "create each stream by itself" },
 ];
-const NO_BUCKETS: &str = "key-value and object stores do not work here, so use a compacted stream of Liftbridge";
 
 /// The configuration of a stream, with JetStream's names. Times are in nanoseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +45,7 @@ pub(crate) struct StreamConfig {
     #[serde(skip_serializing_if = "is_default")]
     description: String,
     pub(crate) subjects: Vec<String>,
-    retention: Retention,
+    pub(crate) retention: Retention,
     pub(crate) max_consumers: i64,
     max_msgs: i64,
     max_bytes: i64,
@@ -63,8 +60,11 @@ pub(crate) struct StreamConfig {
     duplicate_window: i64,
     compression: Compression,
     pub(crate) allow_direct: bool,
-    deny_delete: bool,
+    pub(crate) deny_delete: bool,
     pub(crate) deny_purge: bool,
+    allow_rollup_hdrs: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    discard_new_per_subject: bool,
     pub(crate) consumer_limits: ConsumerLimits,
     allow_msg_ttl: bool,
     #[serde(skip_serializing_if = "is_default")]
@@ -124,7 +124,8 @@ impl StreamConfig {
         if asked.name != name {
             return Err(name_mismatch());
         }
-        let limits = [asked.max_consumers, asked.max_msgs, asked.max_bytes, asked.max_msg_size];
+        let limits =
+            [asked.max_consumers, asked.max_msgs, asked.max_bytes, asked.max_msg_size, asked.max_msgs_per_subject];
         if is_pedantic && limits.iter().any(|limit| *limit < UNLIMITED) {
             return Err(ApiError::new(400, 10157, "pedantic mode: a limit must be set to -1 to be unlimited"));
         }
@@ -137,10 +138,12 @@ impl StreamConfig {
     pub(crate) fn stored_in(settings: &SettingOverrides) -> Option<Self> {
         let configs = &settings.topic_configs;
         let mut config: Self = serde_json::from_str(&configs.get::<String>(JetStreamSettings::CONFIG)?).ok()?;
-        // A restore may have lifted this limit.
-        if JetStreamSettings::of(configs)?.age_max.is_none() {
+        // A restore may have lifted this limit, or replaced the subjects.
+        let own = JetStreamSettings::of(configs)?;
+        if own.age_max.is_none() {
             config.max_age = 0;
         }
+        config.subjects = own.subjects.iter().map(|subject| subject.as_str().to_owned()).collect();
         Some(config)
     }
 
@@ -168,21 +171,20 @@ impl StreamConfig {
             return Err(ApiError::new(400, 10128, "Stream name can not contain path separators"));
         }
         self.stream_name()?;
-        if self.max_msgs_per_subject != UNLIMITED {
-            return Err(invalid_stream(format!("`max_msgs_per_subject` is not supported: {NO_BUCKETS}")));
-        }
-        let other_retention = "only `retention: limits` is supported: a consumer with acks delivers each job once, and \
-                               `max_age` removes it later";
+        let lacks_discard = self.discard_new_per_subject && self.discard != Discard::New;
+        let lacks_limit = self.discard_new_per_subject && self.max_msgs_per_subject == UNLIMITED;
         let is_short = |time| (1..SHORTEST_TIME).contains(&time);
         let is_window_longer = self.max_age > 0 && self.duplicate_window > self.max_age;
         let rules = [
-            unless(self.retention != Retention::Limits, 10052, other_retention),
             unless(self.num_replicas > REPLICAS_MAX, 10052, "maximum replicas is 5"),
             unless(self.max_age < 0, 10052, "max age can not be negative"),
             unless(is_short(self.max_age), 10052, "max age needs to be >= 100ms"),
             unless(self.duplicate_window < 0, 10052, "duplicates window can not be negative"),
             unless(is_window_longer, 10052, "duplicates window can not be larger then max age"),
             unless(is_short(self.duplicate_window), 10052, "duplicates window needs to be >= 100ms"),
+            unless(self.allow_rollup_hdrs && self.deny_purge, 10052, "roll-ups require the purge permission"),
+            unless(lacks_discard, 10052, "discard new per subject requires discard new policy to be set"),
+            unless(lacks_limit, 10052, "discard new per subject requires max msgs per subject > 0"),
             unless(self.subjects.len() > SUBJECTS_MAX, 10052, "a stream has at most 1024 subjects: use wildcards"),
         ];
         check(500, &rules)?;
@@ -212,8 +214,16 @@ impl StreamConfig {
 
     /// Checks that a stream may change from `before` to this configuration.
     pub(crate) fn check_update_of(&self, before: &Self) -> Result<(), ApiError> {
+        let is_changed_to = |retention| self.retention == retention && before.retention != retention;
+        let changes_work_queue = (self.retention == Retention::Workqueue) != (before.retention == Retention::Workqueue);
+        if before.allow_msg_ttl && !self.allow_msg_ttl {
+            return Err(invalid_stream("message TTL status can not be disabled"));
+        }
         let refused = [
             (self.storage != before.storage, "change storage type"),
+            (changes_work_queue, "change retention policy to/from workqueue"),
+            // Its consumers have not noted which of their messages ran out of deliveries, and some are in memory.
+            (is_changed_to(Retention::Interest), "change retention policy to interest: create a new stream"),
             (self.persist_mode != before.persist_mode, "change persist mode"),
             (before.deny_delete && !self.deny_delete, "cancel deny message deletes"),
             (before.deny_purge && !self.deny_purge, "cancel deny purge"),
@@ -234,7 +244,16 @@ impl StreamConfig {
 
     /// Whether the stream gives up messages by itself.
     pub(crate) fn has_limit(&self) -> bool {
-        self.max_msgs > 0 || self.max_bytes > 0 || self.max_age > 0
+        self.max_msgs > 0 || self.max_bytes > 0 || self.max_age > 0 || self.replaces_messages()
+    }
+
+    fn replaces_messages(&self) -> bool {
+        self.max_msgs_per_subject > 0 || self.allow_rollup_hdrs
+    }
+
+    /// Whether it removes single messages without being asked to.
+    pub(crate) fn needs_removals(&self) -> bool {
+        self.replaces_messages() || self.retention != Retention::Limits
     }
 
     /// The settings of the stream. They also store this configuration.
@@ -250,6 +269,16 @@ impl StreamConfig {
         own.sends_acks = !self.no_ack;
         own.takes_batches = self.allow_atomic;
         own.creator = creator.to_owned();
+        own.subject_messages_max = limit(self.max_msgs_per_subject);
+        own.subject_discard = if self.discard_new_per_subject { DiscardPolicy::New } else { DiscardPolicy::Old };
+        own.takes_rollups = self.allow_rollup_hdrs;
+        own.takes_times_to_live = self.allow_msg_ttl;
+        own.retention = match self.retention {
+            Retention::Limits => RetentionPolicy::Limits,
+            Retention::Interest => RetentionPolicy::Interest,
+            Retention::Workqueue => RetentionPolicy::WorkQueue,
+        };
+        own.has_removals = self.needs_removals();
 
         let mut topic_configs = own.to_configs(&json::write(self));
         topic_configs.set(TopicConfigs::LISTENS, "false");
@@ -275,7 +304,7 @@ impl StreamConfig {
         json::add_own_metadata(&mut self.metadata, required_level);
         let mut shown = serde_json::json!(self);
         // Some clients fail if these are missing.
-        for field in ["mirror_direct", "sealed", "allow_rollup_hdrs"] {
+        for field in ["mirror_direct", "sealed"] {
             shown[field] = false.into();
         }
         shown
@@ -316,7 +345,7 @@ mod tests {
         assert!(
             parsed(r#""mirror":null,"sources":[],"placement":{"cluster":""},"sealed":false,"first_seq":0"#).is_ok()
         );
-        for field in [r#""mirror":{"name":"B"}"#, r#""sealed":true"#, r#""max_msgs_per_subject":1"#] {
+        for field in [r#""mirror":{"name":"B"}"#, r#""sealed":true"#, r#""first_seq":1"#] {
             let refusal = parsed(field).unwrap_err();
             assert_eq!(refusal.err_code, 10052);
             assert!(refusal.description.contains(field.split('"').nth(1).unwrap()), "{refusal:?}");

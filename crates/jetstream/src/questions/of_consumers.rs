@@ -120,6 +120,13 @@ impl Service {
 impl Consumer {
     pub(crate) fn info(&self, state: ConsumerState, clients: Clients) -> ConsumerInfo {
         let stream_name = self.stream.as_str().to_owned();
-        ConsumerInfo { stream_name, created: Time(self.created), config: self.config.clone(), state, clients }
+        ConsumerInfo {
+            stream_name,
+            created: Time(self.created),
+            config: self.config.clone(),
+            state,
+            clients,
+            last_per_subject_before: self.last_per_subject_before().get(),
+        }
     }
 }

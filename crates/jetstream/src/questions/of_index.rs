@@ -1,5 +1,6 @@
 //! The questions that the leader of a stream answers from its index of subjects.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use futures_util::future::BoxFuture;
@@ -19,7 +20,7 @@ use crate::service::Service;
 const SMALL_SEARCH_MAX: u64 = 8192;
 
 /// Runs a search at once if the index shows it to be small, and otherwise as a job.
-async fn search<T: Send + 'static>(
+pub(super) async fn search<T: Send + 'static>(
     service: &Service,
     stream: u64,
     owner: Option<&Owner>,
@@ -66,6 +67,7 @@ questions! {
     Find as "find";
     CountBacklog as "backlog";
     PlanPurge as "purge";
+    KeepLastPerSubject as "last-per-subject";
 }
 
 /// Asks for the state of a stream.
@@ -73,6 +75,15 @@ questions! {
 pub(crate) struct AskState {
     pub(crate) stream: u64,
     pub(crate) subjects: Option<SubjectsPage>,
+    #[serde(default)]
+    pub(crate) lists_deleted: bool,
+}
+
+impl AskState {
+    /// The question without any list.
+    pub(crate) fn of(stream: StreamId) -> Self {
+        Self { stream: stream.get(), subjects: None, lists_deleted: false }
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -97,6 +108,9 @@ impl IndexSearch for AskState {
 
     fn run(&self, index: &SubjectIndex) -> Result<StateAnswer, NotLoaded> {
         let mut state = StreamState::of(index);
+        if self.lists_deleted {
+            state.list_deleted(index);
+        }
         let Some(page) = &self.subjects else { return Ok(StateAnswer { state, page: Page::default() }) };
         let mut subjects = Vec::from_iter(index.subjects(&page.filter));
         subjects.sort_unstable();
@@ -118,6 +132,8 @@ pub(crate) struct Find {
 pub(crate) enum Search {
     FirstFrom(u64),
     Last,
+    /// The oldest one among the last messages of the subjects.
+    FirstOfLast,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -125,7 +141,7 @@ pub(crate) struct Found {
     pub(crate) offset: Option<u64>,
     /// Where the visible messages begin.
     pub(crate) start: u64,
-    /// The offset behind the last message.
+    /// The offset that the next message gets.
     pub(crate) end: u64,
 }
 
@@ -133,11 +149,12 @@ impl IndexSearch for Find {
     type Found = Found;
 
     fn size(&self, index: &SubjectIndex) -> u64 {
+        let subject_count = if self.filter.has_wildcard() { index.subject_count() as u64 } else { 0 };
         match self.search {
-            _ if self.filter.matches_all() => 0,
-            Search::FirstFrom(offset) => index.end().get().saturating_sub(offset),
-            Search::Last if self.filter.has_wildcard() => index.subject_count() as u64,
-            Search::Last => 0,
+            Search::FirstOfLast => subject_count,
+            _ if !index.has_to_scan_for(&self.filter) => 0,
+            Search::FirstFrom(offset) => index.end().get().saturating_sub(offset).min(index.count()),
+            Search::Last => subject_count,
         }
     }
 
@@ -147,6 +164,10 @@ impl IndexSearch for Find {
             Search::Last => {
                 let last = index.last_of(&self.filter);
                 index.damage_after(last).or(last)
+            }
+            Search::FirstOfLast => {
+                let damaged = index.damaged().map(|offsets| offsets.start);
+                index.last_per_subject(&self.filter, index.end()).chain(damaged).min()
             }
         };
         Ok(Found { offset: offset.map(Offset::get), start: index.start().get(), end: index.end().get() })
@@ -159,8 +180,14 @@ pub(crate) struct CountBacklog {
     pub(crate) stream: u64,
     pub(crate) filter: Filter,
     pub(crate) from: u64,
+    /// See `Consumer::last_per_subject_before`.
+    #[serde(default)]
+    pub(crate) last_per_subject_before: u64,
     /// An earlier answer for the same filter. With it, only the difference has to be counted.
     pub(crate) earlier: Option<Backlog>,
+    /// How many of the messages in that answer were delivered since.
+    #[serde(default)]
+    pub(crate) delivered_count: u64,
 }
 
 /// The number of matching messages at some offsets.
@@ -168,15 +195,40 @@ pub(crate) struct CountBacklog {
 pub(crate) struct Backlog {
     pub(crate) offsets: Range<u64>,
     pub(crate) count: u64,
+    /// If so, it may lack later changes. It is still 0 only if there is no message.
+    #[serde(default)]
+    pub(crate) is_estimate: bool,
+}
+
+impl Backlog {
+    pub(crate) fn none_from(offset: u64) -> Self {
+        Self { offsets: offset..offset, count: 0, is_estimate: false }
+    }
 }
 
 impl CountBacklog {
     /// The earlier answer, if all of its messages are still there and the new offsets begin among them.
     fn usable_earlier(&self, index: &SubjectIndex) -> Option<&Backlog> {
-        let holds = |Backlog { offsets, .. }: &&Backlog| {
-            [index.start().get(), offsets.start, self.from, offsets.end, index.end().get()].is_sorted()
+        let holds = |Backlog { offsets, is_estimate, .. }: &&Backlog| {
+            !is_estimate
+                && [index.start().get(), offsets.start, self.from, offsets.end, index.end().get()].is_sorted()
+                && index.unchanged_from().get() <= offsets.end
+                && self.end_of_last(index) <= offsets.start
         };
         self.earlier.as_ref().filter(holds)
+    }
+
+    /// The earlier count less what was delivered, for the initial read of a large bucket. Counting all its keys anew
+    /// for each few hundred would take time by their square.
+    fn estimate(&self, index: &SubjectIndex) -> Option<u64> {
+        let is_long = self.from < self.last_per_subject_before && index.subject_count() as u64 > SMALL_SEARCH_MAX;
+        let earlier = self.earlier.as_ref().filter(|earlier| is_long && earlier.offsets.start <= self.from)?;
+        Some(earlier.count.saturating_sub(self.delivered_count))
+    }
+
+    /// Before this offset only the last message of each subject counts. That is no rule if each has only one.
+    fn end_of_last(&self, index: &SubjectIndex) -> u64 {
+        if index.count() == index.subject_count() as u64 { 0 } else { self.last_per_subject_before }
     }
 }
 
@@ -185,23 +237,35 @@ impl IndexSearch for CountBacklog {
 
     fn size(&self, index: &SubjectIndex) -> u64 {
         let end = index.end().get();
-        match self.usable_earlier(index) {
+        let is_among_last = self.from < self.end_of_last(index) && self.filter.has_wildcard();
+        let offset_count = match self.usable_earlier(index) {
             Some(Backlog { offsets, .. }) => (self.from - offsets.start) + (end - offsets.end),
+            None if self.estimate(index).is_some() && !index.has_to_scan_for(&self.filter) => return 0,
             None => end.saturating_sub(self.from.max(index.start().get())),
-        }
+        };
+        if is_among_last { index.count() } else { offset_count.min(index.count()) }
     }
 
     fn run(&self, index: &SubjectIndex) -> Result<Backlog, NotLoaded> {
         let count_in = |start, end| index.count_in(&self.filter, &(Offset::new(start)..Offset::new(end)));
         let from = self.from.max(index.start().get());
         let end = index.end().get().max(from);
+        let end_of_last = self.end_of_last(index);
         let count = match self.usable_earlier(index) {
-            Some(Backlog { offsets, count }) => {
+            Some(Backlog { offsets, count, .. }) => {
                 count.saturating_sub(count_in(offsets.start, from)?).saturating_add(count_in(offsets.end, end)?)
+            }
+            None if let Some(estimate) = self.estimate(index) => {
+                let count = index.first_from(&self.filter, Offset::new(from))?.map_or(0, |_| estimate.max(1));
+                return Ok(Backlog { offsets: from..end, count, is_estimate: true });
+            }
+            None if from < end_of_last => {
+                let lasts = index.last_per_subject(&self.filter, Offset::new(end_of_last));
+                count_in(end_of_last, end)? + lasts.filter(|last| last.get() >= from).count() as u64
             }
             None => count_in(from, end)?,
         };
-        Ok(Backlog { offsets: from..end, count })
+        Ok(Backlog { offsets: from..end, count, is_estimate: false })
     }
 }
 
@@ -232,17 +296,26 @@ impl IndexSearch for PlanPurge {
     }
 }
 
-/// Has the messages that the limits of a stream hide removed for good.
+/// Asks which of some messages a consumer gets that begins with the last one of each subject.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct StoreStart {
+pub(crate) struct KeepLastPerSubject {
     pub(crate) stream: u64,
+    /// The end of the stream when the consumer was created.
+    pub(crate) end: u64,
+    /// Their subjects, each once.
+    pub(crate) subjects: BTreeSet<String>,
 }
 
-impl Question for StoreStart {
-    const NAME: &str = "store-start";
-    type Answer = ();
+impl IndexSearch for KeepLastPerSubject {
+    /// The offsets of the last messages.
+    type Found = BTreeSet<u64>;
 
-    fn answer<'a>(&'a self, service: &'a Service, _owner: Option<&'a Owner>) -> BoxFuture<'a, Answered<()>> {
-        Box::pin(service.broker.jetstream().store_start(StreamId::new(self.stream)))
+    fn size(&self, _: &SubjectIndex) -> u64 {
+        self.subjects.len() as u64
+    }
+
+    fn run(&self, index: &SubjectIndex) -> Result<BTreeSet<u64>, NotLoaded> {
+        let last_of = |subject: &String| index.last_before(subject, Offset::new(self.end));
+        Ok(self.subjects.iter().filter_map(last_of).map(Offset::get).collect())
     }
 }

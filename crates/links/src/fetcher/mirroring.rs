@@ -261,7 +261,7 @@ impl Fetcher {
                 "partition {partition} has strays outside of the offsets that the takeover has skipped"
             )));
         }
-        if !strays.is_empty() && self.settings().compact_enabled {
+        if !strays.is_empty() && self.settings().removes_single_messages() {
             return Err(State::Parted
                 .because(format_args!("the strays of partition {partition} would stay as values of their keys")));
         }

@@ -1,7 +1,9 @@
 //! Which settings of its source a stream gets. They are the applied ones, because the servers' defaults may differ.
 
 use liftbridge_proto::v1::{LinkPattern, StoredSource, StoredStream};
-use liftbridge_types::{SchemaSettings, SettingDefinition, SettingOverrides, StreamSettings, TopicConfigs};
+use liftbridge_types::{
+    JetStreamSettings, SchemaSettings, SettingDefinition, SettingOverrides, StreamSettings, TopicConfigs,
+};
 
 /// The settings that a source describes to its mirrors. `encryption` follows by a rule of its own: a link turns it on,
 /// and never off.
@@ -28,7 +30,8 @@ pub(crate) fn changes_to_follow(
         SchemaSettings::keep_subjects(&mut changes.topic_configs, name);
     }
     for (name, _) in current.topic_configs.iter().filter(|(name, _)| TopicConfigs::is_mirrored(name)) {
-        if changes.topic_configs.get::<String>(name).is_none() {
+        // A former source may have removal records that its successor never got.
+        if changes.topic_configs.get::<String>(name).is_none() && name != JetStreamSettings::REMOVALS {
             changes.topic_configs.set(name, "");
         }
     }

@@ -341,7 +341,7 @@ impl Sender {
 
         let Some(theirs) = want.mark else { return Ok(next) };
         match mark_at(led, Offset::new(theirs.offset)).await? {
-            Some(own) if !marks::agree(&own, &theirs, applied.compact_enabled) => Err(differs()),
+            Some(own) if !marks::agree(&own, &theirs, applied.removes_single_messages()) => Err(differs()),
             _ => Ok(next),
         }
     }

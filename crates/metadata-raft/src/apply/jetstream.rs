@@ -1,9 +1,10 @@
 //! The rules for JetStream's streams and consumers that must hold although several servers change them at once.
 
-use liftbridge_types::{JetStreamSettings, StreamName, TopicConfigs};
+use liftbridge_types::{JetStreamSettings, RetentionPolicy, StreamName, TopicConfigs};
 
 use crate::cluster_state::ClusterState;
 use crate::rejection::Rejection;
+use crate::state::Queue;
 
 impl ClusterState {
     /// A publish gets one ack, so no two JetStream streams may take the same subject.
@@ -16,6 +17,21 @@ impl ClusterState {
             return Err(Rejection::SubjectsOverlap);
         }
         Ok(())
+    }
+
+    /// Whether this is a consumer of a work queue, and another consumer of that has some of its subjects.
+    pub(super) fn shares_jobs(&self, queue: &Queue) -> bool {
+        let is_work_queue = |name: &&StreamName| {
+            let settings =
+                self.streams.get(name.as_str()).and_then(|it| JetStreamSettings::of(&it.overrides.topic_configs));
+            settings.is_some_and(|settings| settings.retention == RetentionPolicy::WorkQueue)
+        };
+        let Some(stream) = queue.streams.keys().find(is_work_queue) else { return false };
+        let own = &queue.settings().subjects;
+        let others = self.queues.iter().filter(|it| it.is_jetstream_consumer() && it.streams.contains_key(stream));
+        others.filter(|other| other.name != queue.name).map(|other| &other.settings().subjects).any(|others| {
+            own.is_empty() || others.is_empty() || own.iter().any(|own| others.iter().any(|other| own.overlaps(other)))
+        })
     }
 
     /// A new stream of the same name must not inherit the consumers of a deleted one.

@@ -11,8 +11,9 @@ impl ClusterState {
         if present.map_or(0, |present| present.version) != queue.version {
             return Err(Rejection::Stale);
         }
-        if queue.is_jetstream_consumer() && !queue.streams.keys().all(|name| self.streams.get(name.as_str()).is_some())
-        {
+        // The server that has checked a consumer did not know of a deletion, or of another consumer.
+        let lacks_stream = || queue.streams.keys().any(|name| self.streams.get(name.as_str()).is_none());
+        if queue.is_jetstream_consumer() && (lacks_stream() || self.shares_jobs(&queue)) {
             return Err(Rejection::Stale);
         }
         let growth = queue.permits().saturating_sub(present.map_or(0, |present| present.permits()));

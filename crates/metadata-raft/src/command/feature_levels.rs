@@ -1,13 +1,15 @@
 //! The feature level that each command needs.
 
 use liftbridge_auth::AccessChange;
-use liftbridge_types::{SchemaSettings, SettingDefinition, SettingOverrides, StreamSetting, TopicConfigs};
+use liftbridge_types::{
+    JetStreamSettings, SchemaSettings, SettingDefinition, SettingOverrides, StreamSetting, TopicConfigs,
+};
 
 use super::{
     ACCESS_LEVEL, ARCHIVE_LEVEL, BALANCING_LEVEL, Command, DeleteStream, HOUSEKEEPING_LEVEL, JETSTREAM_LEVEL,
     KAFKA_LEVEL, LINK_VERSIONS_LEVEL, LINKS_LEVEL, NETWORK_LEVEL, OPERATIONS_LEVEL, OWNERS_LEVEL, OpenProducer,
-    PRODUCERS_LEVEL, QUEUE_OWNERS_LEVEL, QUEUES_LEVEL, REPAIRS_LEVEL, SCHEMAS_LEVEL, TABLES_LEVEL, TrimPartition,
-    archive, links, operations,
+    PRODUCERS_LEVEL, QUEUE_OWNERS_LEVEL, QUEUES_LEVEL, REMOVALS_LEVEL, REPAIRS_LEVEL, SCHEMAS_LEVEL, TABLES_LEVEL,
+    TrimPartition, archive, links, operations,
 };
 
 impl Command {
@@ -27,6 +29,8 @@ impl Command {
             Self::PutTable(_) | Self::WriteTable(_) => TABLES_LEVEL,
             Self::ReportUnreachable(_) => NETWORK_LEVEL,
             Self::ReportLoss(_) | Self::MarkInternal(_) => REPAIRS_LEVEL,
+            Self::PutQueue(queue) if queue.settings().keeps_exhausted => REMOVALS_LEVEL,
+            Self::PutQueue(queue) if queue.settings().last_per_subject_before.is_some() => REMOVALS_LEVEL,
             Self::PutQueue(queue) if queue.is_jetstream_consumer() => JETSTREAM_LEVEL,
             Self::PutQueue(queue) if queue.assigned_owner.is_some() => QUEUE_OWNERS_LEVEL,
             Self::Link(command) => command.feature_level(),
@@ -81,7 +85,8 @@ fn settings_level(set: &SettingOverrides, unset: &[StreamSetting]) -> u32 {
     let of_configs = set.topic_configs.iter().map(|(name, _)| match name {
         TopicConfigs::INFLOW => ARCHIVE_LEVEL,
         SchemaSettings::OTHER_REGISTRIES => LINK_VERSIONS_LEVEL,
-        _ if name.starts_with(liftbridge_types::JetStreamSettings::CONFIG) => JETSTREAM_LEVEL,
+        JetStreamSettings::REMOVALS => REMOVALS_LEVEL,
+        _ if name.starts_with(JetStreamSettings::CONFIG) => JETSTREAM_LEVEL,
         _ if SchemaSettings::has_config(name) => SCHEMAS_LEVEL,
         _ => KAFKA_LEVEL,
     });

@@ -60,10 +60,26 @@ impl ApiError {
             PublishError::IncorrectOffset { next, .. } => Self::new(400, 10071, format!("wrong last sequence: {next}")),
             PublishError::TooLarge { .. } => Self::new(400, 10054, "message size exceeds maximum allowed"),
             PublishError::PartlyStored => Self::new(400, 10201, error),
-            PublishError::JetStream(JetStreamRefusal::MessagesFull | JetStreamRefusal::BytesFull) => {
-                Self::new(503, 10077, error)
-            }
+            PublishError::JetStream(refusal) => Self::of_refusal(*refusal),
             _ => Self::of(error),
         }
+    }
+
+    fn of_refusal(refusal: JetStreamRefusal) -> Self {
+        match refusal {
+            JetStreamRefusal::MessagesFull | JetStreamRefusal::BytesFull | JetStreamRefusal::SubjectFull => {
+                Self::new(503, 10077, refusal)
+            }
+            JetStreamRefusal::TimesToLiveOff => Self::new(400, 10166, refusal),
+            JetStreamRefusal::InvalidTimeToLive | JetStreamRefusal::OutlivesMaxAge => Self::new(400, 10165, refusal),
+            JetStreamRefusal::RollupsOff | JetStreamRefusal::InvalidRollup => Self::new(500, 10111, refusal),
+            _ => Self::of(&refusal),
+        }
+    }
+}
+
+impl std::fmt::Display for ApiError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.description)
     }
 }

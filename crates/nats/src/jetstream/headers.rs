@@ -42,6 +42,18 @@ pub fn write_header_block(stored: &[Header], added: &[(&str, &str)], into: &mut 
     into.extend_from_slice(LINE_END);
 }
 
+/// A block from [`write_header_block`] with further headers of the server.
+pub fn extend_header_block(block: &[u8], added: &[(&str, &str)]) -> Vec<u8> {
+    let mut extended = Vec::new();
+    write_header_block(&[], added, &mut extended);
+    let lines = block.strip_prefix(FIRST_LINE).and_then(|rest| rest.strip_suffix(LINE_END));
+    match lines.zip(extended.strip_prefix(FIRST_LINE)) {
+        Some((lines, added_lines)) => [FIRST_LINE, lines, added_lines].concat(),
+        None if extended.is_empty() => block.to_vec(),
+        None => extended,
+    }
+}
+
 fn is_reserved(mut name: &[u8]) -> bool {
     while let Some(rest) = name.strip_prefix(ESCAPE) {
         name = rest;

@@ -50,7 +50,8 @@ impl SubjectSink {
     }
 }
 
-/// Why a message is refused for what its headers ask for. The partition checks the expected sequences.
+/// Why a message is refused for what its headers ask for. The partition checks the expected sequences, rollups and
+/// times to live.
 fn refusal_of(target: &JetStreamTarget, message: &Message, reply: Option<&str>) -> Option<ApiError> {
     if reply.is_some_and(|reply| reply.ends_with(FAST_BATCH_SUFFIX)) {
         return Some(ApiError::bad_request("fast batches are not supported: publish asynchronously instead"));
@@ -72,8 +73,6 @@ fn refusal_of(target: &JetStreamTarget, message: &Message, reply: Option<&str>) 
             {
                 ApiError::new(400, 10193, "missing sequence for expected last sequence per subject")
             }
-            b"Nats-Rollup" => ApiError::new(500, 10111, "rollup not permitted: purge up to a sequence instead"),
-            b"Nats-TTL" => ApiError::new(400, 10166, "per-message TTL is disabled: use the stream's `max_age`"),
             b"Nats-Incr" => ApiError::new(400, 10168, "message counters is disabled: use an expected sequence"),
             b"Nats-Schedule" => ApiError::new(400, 10188, "message schedules is disabled: use `Liftbridge-Delay`"),
             _ => return None,

@@ -7,32 +7,45 @@ use tokio::sync::oneshot;
 
 use crate::housekeeping::compaction_pass::{CompactionPass, compact_later};
 use crate::housekeeping::maintenance::LogMaintenance;
+use crate::housekeeping::removed_messages::Garbage;
 
 impl LogMaintenance<'_> {
     /// Starts a compaction if there is enough to compact.
     pub(crate) fn maybe_compact(&mut self) -> Result<(), AppendError> {
         let high_watermark = self.replica.role.high_watermark();
-        let begun = self.begin_compaction(high_watermark).map(|compaction| {
+        let begun = self.find_garbage().and_then(|garbage| self.begin_compaction(garbage.as_ref(), high_watermark));
+        let begun = begun.map(|compaction| {
             compaction
                 .into_iter()
                 .for_each(|compaction| CompactionPass::queue(self.partition, self.settings, Box::new(compaction)));
         });
         let open = &mut self.replica.open;
+        // Sealing a segment opens a file. Only parking closes it.
+        let begun = begun
+            .and_then(|()| if open.parked && !open.log.is_parked() { open.log.park(high_watermark) } else { Ok(()) });
         let rested = if open.parked { begun.and_then(|()| open.rest(high_watermark)) } else { begun };
         self.tolerate_shortage(rested)
     }
 
     /// A follower learns producers and message ids from the batches of this log. So the pass leaves the messages whose
     /// ids still count, and the headers of the batches that producers may repeat.
-    fn begin_compaction(&mut self, high_watermark: Offset) -> Result<Option<Compaction>, AppendError> {
+    fn begin_compaction(
+        &mut self,
+        garbage: Option<&Garbage>,
+        high_watermark: Offset,
+    ) -> Result<Option<Compaction>, AppendError> {
         let clock = &self.partition.context.server.clock;
         if !clock.is_confirmed() {
             return Ok(None);
         }
         let now = clock.now();
+        self.replica.open.log.allow_removing_tombstones(self.tombstones_end);
+        let begin = |this: &mut Self, end| match garbage {
+            Some(garbage) => this.begin_removal(garbage, end),
+            None => this.replica.open.log.begin_compaction(now, end),
+        };
+        let mut compaction = begin(self, high_watermark);
         let open = &mut self.replica.open;
-        open.log.allow_removing_tombstones(self.tombstones_end);
-        let mut compaction = open.log.begin_compaction(now, high_watermark);
         let mut needed_stamps = Vec::new();
         if compaction.is_some() && open.producers.may_have_any() {
             open.save_producers(high_watermark)?;
@@ -44,7 +57,7 @@ impl LogMaintenance<'_> {
             });
             if let Some(oldest_id) = oldest_id {
                 drop(compaction);
-                compaction = open.log.begin_compaction(now, high_watermark.min(oldest_id));
+                compaction = begin(self, high_watermark.min(oldest_id));
             }
         }
         Ok(compaction.map(|mut compaction| {
@@ -87,9 +100,16 @@ impl LogMaintenance<'_> {
                 }
                 tracing::debug!(stream = %route.stream, partition = %route.partition,
                     messages = totals.records, bytes = totals.bytes, "log compacted");
+                self.finish_erasure(&compaction);
+                // There may be more keys than one pass has memory for, or more removals. A removal that has failed to
+                // free a segment would begin with the same one again.
+                let may_go_on = !self.partition.has_removals() || totals.records > 0 && compaction.has_left_nothing();
                 drop(compaction);
-                // There may be more keys than one pass has memory for.
-                self.maybe_compact()?;
+                if may_go_on {
+                    self.maybe_compact()?;
+                } else if self.replica.open.parked {
+                    self.replica.open.rest_index();
+                }
             }
             Err(error) => {
                 compact_later(self.partition, self.settings.cleaner_interval);

@@ -19,7 +19,8 @@ use crate::turn::{Abandoned, AfterTurn, Duty, Event, Job};
 
 /// A failed compaction is tried again after this many cleaning intervals, unless the log is cleaned before.
 const TIMEOUT: u32 = 12;
-/// How long a pass yields to publishers at most. With a maximum lag it never does, because that is a promise.
+/// How long a pass yields to publishers at most. With a maximum lag it never does, because that is a promise. Nor does
+/// it in a stream with removals, which a few busy keys would otherwise blow up.
 const YIELD_TIME_MAX: Duration = Duration::from_secs(30);
 /// Bytes to read between two rests.
 const WORK_BYTES: u64 = 1024 * 1024;
@@ -51,7 +52,11 @@ impl Job for CompactionPass {
 impl CompactionPass {
     /// Queues a pass for a compactor thread.
     pub(super) fn queue(partition: &Arc<Partition>, settings: &StreamSettings, compaction: Box<Compaction>) {
-        let yield_time = if settings.compact_lag_max.is_some() { Duration::ZERO } else { YIELD_TIME_MAX };
+        let yield_time = if settings.compact_lag_max.is_some() || partition.has_removals() {
+            Duration::ZERO
+        } else {
+            YIELD_TIME_MAX
+        };
         let deadline = partition.host.server.pacer.deadline(yield_time);
         let pass = Self { partition: Arc::clone(partition), compaction: Mutex::new(Some(compaction)), deadline };
         partition.host.compactors.queue(Arc::new(pass));

@@ -10,7 +10,9 @@ use crate::server_resources::ServerResources;
 impl ServerResources {
     /// The log options for these settings.
     pub(crate) fn log_options(&self, settings: &StreamSettings) -> LogOptions {
-        let compaction = settings.compact_enabled.then(|| CompactionOptions {
+        // Compaction by key would take removal records for expired messages.
+        let is_by_key = settings.compact_enabled && !JetStreamSettings::has_removals_in(&settings.topic_configs);
+        let compaction = is_by_key.then(|| CompactionOptions {
             lag_min: settings.compact_lag_min,
             lag_max: settings.compact_lag_max,
             // Retention by age removes a file only when its newest message is too old. So a merged file must not
@@ -51,8 +53,10 @@ impl ServerResources {
 /// The limits of the whole log, in both tiers.
 pub fn retention_limits(settings: &StreamSettings) -> RetentionLimits {
     // A JetStream stream is trimmed by its exact limit. Retention would remove more, as it counts uncommitted messages.
+    // A mirror goes by it, unless removed messages would count too.
     let configs = &settings.topic_configs;
-    let has_exact_limit = JetStreamSettings::are_in(configs) && !configs.has_inflow();
+    let has_exact_limit =
+        JetStreamSettings::are_in(configs) && !configs.has_inflow() || JetStreamSettings::has_removals_in(configs);
     RetentionLimits {
         bytes: settings.retention_max_bytes,
         messages: settings.retention_max_messages.filter(|_| !has_exact_limit),

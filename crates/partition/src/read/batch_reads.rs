@@ -20,6 +20,8 @@ use crate::state::StateSnapshot;
 
 /// How often a search by time begins anew because the border between the tiers has moved.
 const SEARCHES_MAX: usize = 8;
+/// How long a read waits for the index of a stream with removals. Its client may have other partitions to read.
+const INDEX_WAIT: Duration = Duration::from_millis(100);
 
 /// Committed batches. They count against the server's memory for reads until this is dropped.
 #[derive(Debug, Default)]
@@ -43,7 +45,8 @@ impl ReadBatches {
 pub enum ReadContent {
     /// Those that a consumer with this isolation sees.
     Visible(Isolation),
-    /// Those that a copy in another cluster needs: the decided ones, even if they have expired. Those delete keys.
+    /// Those that a copy in another cluster needs: the decided ones, even if they have expired. Those delete keys. It
+    /// also gets removal records, and the removed messages that the log still has.
     ForCopy,
 }
 
@@ -86,6 +89,9 @@ impl Partition {
         isolation: Isolation,
     ) -> Result<ReadBatches, ReadFailure> {
         let content = ReadContent::Visible(isolation);
+        if !self.is_ready_for(content).await? {
+            return Ok(ReadBatches::default());
+        }
         Self::read_once(self.reader_for(Some(client), owner, content)?, start, bytes_max, content).await
     }
 
@@ -103,6 +109,9 @@ impl Partition {
     ) -> Result<ReadOutcome<G>, ReadFailure> {
         let WaitingRead { start, bytes_max, client, owner, content, archive_timeout } = request;
         self.pass_blocks(start, client);
+        if !self.is_ready_for(content).await? {
+            return Ok(ReadOutcome::Waited);
+        }
         let read = Self::read_once(self.reader_for(Some(client), owner, content)?, start, bytes_max, content).await?;
         if !read.is_on_its_way {
             return Ok(ReadOutcome::Ready(read, guards));
@@ -116,6 +125,15 @@ impl Partition {
             Some(outage) => Err(ReadFailure::Archive(outage)),
             None => Ok(ReadOutcome::Waited),
         }
+    }
+
+    /// Whether it is known which records a read has to leave out.
+    async fn is_ready_for(self: &Arc<Self>, content: ReadContent) -> Result<bool, ReadFailure> {
+        if content == ReadContent::ForCopy || self.knows_removals() {
+            return Ok(true);
+        }
+        let learned = Box::pin(tokio::time::timeout(INDEX_WAIT, self.learn_removals())).await;
+        Ok(learned.ok().transpose()?.is_some())
     }
 
     /// Without a `client`, the reader waits for the archive.
@@ -145,7 +163,7 @@ impl Partition {
         while !span.is_empty() {
             let (batches, share) = match reader.read(span.clone(), Form::Stored { bytes_max }).await? {
                 Read::Chunk(chunk) if content == ReadContent::ForCopy => chunk.into_stored(None)?,
-                Read::Chunk(chunk) => chunk.into_stored(Some(reader.visibility()))?,
+                Read::Chunk(chunk) => chunk.into_stored(Some(&reader.visibility()))?,
                 Read::Removed(_) => return Err(ReadFailure::OutOfRange),
                 Read::OnItsWay => return Ok(ReadBatches { is_on_its_way: true, ..ReadBatches::default() }),
                 Read::Again => continue,

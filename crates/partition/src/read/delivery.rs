@@ -213,7 +213,7 @@ impl Chunk {
     /// before the offsets that were to be read.
     pub(super) fn into_stored(
         self,
-        visibility: Option<Visibility<'_>>,
+        visibility: Option<&Visibility<'_>>,
     ) -> Result<(Vec<Batch>, Option<ReadShare>), BatchError> {
         let offsets = Offset::ZERO..self.span.end;
         let hide = |part| match visibility {
@@ -243,7 +243,7 @@ impl Chunk {
     pub(crate) fn deliver(
         &mut self,
         range: &mut ReadRange,
-        visibility: Visibility<'_>,
+        visibility: &Visibility<'_>,
     ) -> Result<Delivery, BatchError> {
         let mut delivery = Delivery::new();
         let mut bytes = 0;
@@ -265,7 +265,7 @@ impl Chunk {
     pub(crate) fn deliver_batches(
         &mut self,
         range: &mut ReadRange,
-        visibility: Visibility<'_>,
+        visibility: &Visibility<'_>,
     ) -> Result<Vec<Batch>, BatchError> {
         let (mut delivered, mut bytes) = (Vec::new(), 0);
         while bytes < READ_BATCH_BYTES_TARGET
@@ -286,7 +286,11 @@ impl Chunk {
         Ok(delivered)
     }
 
-    fn next_record(&mut self, range: &mut ReadRange, visibility: Visibility<'_>) -> Result<Option<Record>, BatchError> {
+    fn next_record(
+        &mut self,
+        range: &mut ReadRange,
+        visibility: &Visibility<'_>,
+    ) -> Result<Option<Record>, BatchError> {
         loop {
             if let Some(Current { offsets, records, marks }) = &mut self.current {
                 if let Some(record) = records.next()? {

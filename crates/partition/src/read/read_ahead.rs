@@ -82,7 +82,7 @@ impl Partition {
         owner: Option<&Owner>,
         isolation: Isolation,
     ) -> Option<PlannedRead> {
-        if start >= self.readable_end(isolation) {
+        if start >= self.readable_end(isolation) || !self.knows_removals() {
             return None;
         }
         let (seen, view) = self.readable().ok()?;
@@ -147,13 +147,13 @@ impl ReadAhead {
         let (seen, _) = reader.partition.readable().ok()?;
         let is_same_log = seen.generation == reader.generation && seen.leadership == leadership;
         let has_offsets = reader.view.log_start() <= start && file_read.end <= readable_end(&reader.seen());
-        if !is_same_log || !has_offsets {
+        if !is_same_log || !has_offsets || !partition.knows_removals() {
             return None;
         }
         let batches = isolation.screen(&reader.view, batches).ok()?;
         let batches = without_hidden(batches, &partition.published_state().hidden()).ok()?;
         let chunk = Chunk::new(start..file_read.end, file_read.form(), batches, Some(share)).ok()?;
-        let (batches, share) = chunk.into_stored(Some(reader.visibility())).ok()?;
+        let (batches, share) = chunk.into_stored(Some(&reader.visibility())).ok()?;
         Some(ReadBatches { batches, is_on_its_way: false, share })
     }
 }

@@ -6,6 +6,7 @@
 mod newest;
 mod slow_start;
 
+use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -230,6 +231,15 @@ impl Subscription {
                 return Ok(());
             }
         };
+        if self.reader.unfinished().is_none() {
+            if !partition.knows_removals() {
+                Box::pin(partition.learn_removals()).await.map_err(|failure| self.end_for(failure))?;
+            }
+            if let Some(removed) = self.removed_at_start(&span) {
+                self.range.pass(&removed);
+                return Ok(());
+            }
+        }
         match self.reader.read(span, self.form).await.map_err(|failure| self.end_for(failure))? {
             Read::Chunk(chunk) => self.chunk = Some(chunk),
             // For a reverse subscription there is nothing older left.
@@ -243,6 +253,13 @@ impl Subscription {
         Ok(())
     }
 
+    /// The removed offsets with which a read would begin. A bucket can have millions before its first value.
+    fn removed_at_start(&self, span: &Range<Offset>) -> Option<Range<Offset>> {
+        let removed = self.reader.partition.removed().filter(|_| !self.form.is_reverse())?;
+        let end = removed.read().first_absent_from(span.start).min(span.end);
+        Some(span.start..end).filter(|offsets| !offsets.is_empty())
+    }
+
     /// The next records of the chunk; empty when there is none.
     fn deliver(&mut self) -> Result<Delivery, SubscriptionEnd> {
         self.deliver_with(Chunk::deliver)
@@ -254,12 +271,16 @@ impl Subscription {
         if self.slow_start.waiting.is_empty() {
             self.slow_start.waiting = self.deliver_with(Chunk::deliver_batches)?.into();
         }
-        self.slow_start.take().map_err(|error| SubscriptionEnd::Storage { reason: error.to_string() })
+        // On a slow link, the last of them go out long after they were read.
+        let partition = &self.reader.partition;
+        let taken =
+            self.slow_start.take().and_then(|it| it.into_iter().map(|it| partition.without_removed(it)).collect());
+        taken.map_err(|error| SubscriptionEnd::Storage { reason: error.to_string() })
     }
 
     fn deliver_with<T>(
         &mut self,
-        deliver: impl FnOnce(&mut Chunk, &mut ReadRange, Visibility<'_>) -> Result<Vec<T>, BatchError>,
+        deliver: impl FnOnce(&mut Chunk, &mut ReadRange, &Visibility<'_>) -> Result<Vec<T>, BatchError>,
     ) -> Result<Vec<T>, SubscriptionEnd> {
         let Some(chunk) = &mut self.chunk else { return Ok(Vec::new()) };
         // The log may have removed records since they were read, and batches may hold more records than the log
@@ -268,7 +289,7 @@ impl Subscription {
         if chunk.begins_before(self.reader.view.log_start().max(visible_start)) {
             chunk.let_go_before(self.reader.log_start());
         }
-        let delivery = deliver(chunk, &mut self.range, self.reader.visibility());
+        let delivery = deliver(chunk, &mut self.range, &self.reader.visibility());
         let delivery = delivery.map_err(|error| SubscriptionEnd::Storage { reason: error.to_string() })?;
         if delivery.is_empty() {
             self.chunk = None;

@@ -1,10 +1,12 @@
 //! The one rule of what readers see, at every listener and from every tier: how far they may read, and which of the
 //! records up to there are hidden. Where they begin is `PublishedState::log_start`, which the limits of a JetStream
-//! stream can move beyond the start of the files.
+//! stream can move beyond the start of the files. The index of such a stream knows the single messages that it has
+//! removed.
 
 use std::ops::Range;
 
 use liftbridge_commitlog::{Batch, BatchError, BatchHeader, BatchOutcome, DecidedEnds, LogView, Record};
+use liftbridge_subject_index::RemovedOffsets;
 use liftbridge_types::{Offset, Timestamp};
 
 use crate::context::PartitionContext;
@@ -60,6 +62,14 @@ pub(super) fn without_hidden(batches: Vec<Batch>, hidden: &[Range<Offset>]) -> R
     batches.iter().map(|batch| batch.without_ranges(hidden)).collect()
 }
 
+/// The batch without the messages that a JetStream stream has removed.
+pub(super) fn without_removed(batch: Batch, removed: Option<&RemovedOffsets>) -> Result<Batch, BatchError> {
+    let Some(removed) = removed else { return Ok(batch) };
+    let offsets = batch.header().base_offset..batch.header().end_offset();
+    let gone = Vec::from_iter(removed.read().among(offsets));
+    batch.without_ranges(&gone)
+}
+
 /// What the rule needs to know of the batch that a record is in. A reader may keep records longer than their batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct BatchMarks {
@@ -76,16 +86,18 @@ impl BatchMarks {
         Self { may_expire: self.may_expire || other.may_expire }
     }
 
-    /// A batch without a mark hides nothing, so its records need no look.
+    /// No record of a batch without a mark has expired, so they need no look.
     pub(super) fn are_none(self) -> bool {
         self == Self::default()
     }
 }
 
 /// Tells which of the records before the [`readable_end`] a reader gets.
-#[derive(Clone, Copy)]
 pub(crate) struct Visibility<'a> {
     state: &'a PublishedState,
+    /// Whether the partition belongs to a JetStream stream.
+    is_indexed: bool,
+    removed: Option<RemovedOffsets>,
     /// The log the records are in.
     view: &'a LogView,
     /// Records whose time to live has ended by now are hidden.
@@ -109,21 +121,34 @@ pub(crate) fn tombstones_from(state: &PublishedState, view: &LogView) -> Offset 
 impl<'a> Visibility<'a> {
     /// What is visible now to a reader that began with this result of [`tombstones_from`].
     pub(super) fn now(context: &'a PartitionContext, view: &'a LogView, tombstones_from: Offset) -> Self {
-        Self { state: &context.published_state, view, now: context.server.now(), tombstones_from }
+        Self {
+            state: &context.published_state,
+            is_indexed: context.indexing.get().is_some(),
+            removed: context.removed(),
+            view,
+            now: context.server.now(),
+            tombstones_from,
+        }
     }
 
-    /// Each reason needs a mark, or readers of whole batches do not ask.
-    pub(super) fn hides(self, marks: BatchMarks, record: &Record) -> bool {
-        marks.may_expire && self.has_expired(record)
+    /// Whether a reader does not get this record.
+    pub(super) fn hides(&self, marks: BatchMarks, record: &Record) -> bool {
+        let is_removed = self.removed.as_ref().is_some_and(|removed| removed.read().contains(record.offset));
+        is_removed || marks.may_expire && self.has_expired(record)
     }
 
-    fn has_expired(self, record: &Record) -> bool {
+    fn has_expired(&self, record: &Record) -> bool {
+        // Only a removal record has no key there. It may be newer than the index, and than the clock.
+        if self.is_indexed && record.key.is_none() {
+            return true;
+        }
         let needed_from = || self.tombstones_from.min(tombstones_from(self.state, self.view));
         self.view.has_expired(record, self.now) && !(record.is_tombstone() && record.offset >= needed_from())
     }
 
     /// The batch without the records that are hidden.
-    pub(super) fn visible_part(self, batch: Batch) -> Result<Batch, BatchError> {
+    pub(super) fn visible_part(&self, batch: Batch) -> Result<Batch, BatchError> {
+        let batch = without_removed(batch, self.removed.as_ref())?;
         let marks = BatchMarks::of(batch.header());
         if marks.are_none() {
             return Ok(batch);

@@ -2,12 +2,12 @@
 //! only the batches behind that offset. It is derived from the log, so no failure here stops the partition.
 //!
 //! ```text
-//! magic            4   "LBS" and the format version, 1
+//! magic            4   "LBS" and the format version, 2
 //! CRC-32C          4   of all that follows
 //! is encrypted     1   then the rest is sealed with a master key
 //! leader epoch     8   of the last record that the index has
 //! visible start    8
-//! limits          25   under which it has hidden messages
+//! limits          34   under which it has hidden messages
 //! the summary of the index
 //! ```
 
@@ -16,17 +16,17 @@ use std::time::Duration;
 
 use liftbridge_commitlog::{CommitLog, Damage, Storage, replace_file};
 use liftbridge_subject_index::SubjectIndex;
-use liftbridge_types::{DiscardPolicy, JetStreamSettings, Offset};
+use liftbridge_types::{JetStreamSettings, Offset};
 use parking_lot::MappedMutexGuard;
 
 use crate::context::PartitionContext;
-use crate::state::indexing::{HeldIndex, StoredIndex};
+use crate::state::indexing::{HeldIndex, StoredIndex, limits_as_bytes};
 
 const NAME: &str = "subjects";
 const UNFINISHED_NAME: &str = "subjects.tmp";
 /// Stored on disk: never reuse it.
-const MAGIC: [u8; 4] = *b"LBS\x01";
-const DAMAGED: &str = "it is damaged";
+const MAGIC: [u8; 4] = *b"LBS\x02";
+const DAMAGED: &str = "it is damaged, or has another format";
 /// A larger file counts as damaged.
 const BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 /// A busy log writes the file after this many times its size, or the bytes between two checkpoints if that is more.
@@ -180,13 +180,6 @@ fn lasting_index(context: &PartitionContext, wait: Duration) -> Option<MappedMut
 
 fn epoch_before(log: &CommitLog, end: Offset) -> u64 {
     log.leader_epochs().into_iter().rfind(|(_, start)| *start < end).map_or(0, |(epoch, _)| epoch.get())
-}
-
-fn limits_as_bytes(settings: &JetStreamSettings) -> Vec<u8> {
-    let age = settings.age_max.map(|age| u64::try_from(age.as_nanos()).unwrap_or(u64::MAX));
-    let mut bytes = [settings.messages_max, settings.bytes_max, age].map(|it| it.unwrap_or(0).to_le_bytes()).concat();
-    bytes.push((settings.discard == DiscardPolicy::New).into());
-    bytes
 }
 
 /// Returns whether the file is written. An unfinished one must not fill the disk.

@@ -4,21 +4,21 @@
 //! that the stream is within its limits before a publisher gets its ack. `read/indexed` does the rest: rebuilding,
 //! following on the other replicas, and reading the archive.
 
-use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use liftbridge_auth::Owner;
-use liftbridge_commitlog::{Batch, BatchError, LogView, OpenBatch, RecordView};
+use liftbridge_commitlog::{Batch, BatchError, LogView, OpenBatch, OpenSegment, RecordView};
 use liftbridge_pool::Claim;
-use liftbridge_subject_index::{IndexedMessage, NotLoaded, SubjectIndex, counted_bytes, header_block_bytes};
-use liftbridge_types::{JetStreamSettings, Offset, Timestamp};
+use liftbridge_subject_index::{Detail, NotLoaded, Removal, RemovedOffsets, SubjectIndex};
+use liftbridge_types::{DiscardPolicy, JetStreamSettings, Offset};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard, RwLock};
 
 use crate::server_resources::ServerResources;
 use crate::state::PublishedState;
+use crate::state::described_message::DescribedMessage;
 
 /// The size of one read for the index.
 pub(crate) const READ_BYTES: usize = 1024 * 1024;
@@ -36,12 +36,20 @@ const CLAIM_STEP: usize = 16 * 1024;
 pub(crate) struct Indexing {
     settings: RwLock<Arc<JetStreamSettings>>,
     held: Mutex<Option<HeldIndex>>,
+    /// What readers go by. `None` until an index has reached the end of the log.
+    shown: Mutex<Option<ShownRemovals>>,
+    /// Whether another cluster decides its settings. It may learn of a change late, even as the leader.
+    is_copy: AtomicBool,
     /// Whether the index has more memory than its share.
     is_full: AtomicBool,
     /// The cluster has removed the messages before this offset, although a full disk may keep the log from that.
     purged_to: AtomicU64,
     /// Earlier limits have hidden the messages before this offset.
     hidden_by_other_limits: AtomicU64,
+    /// The segments from which single messages were read lately.
+    pub(crate) open_segments: Mutex<Vec<Arc<OpenSegment>>>,
+    /// Held by the one task that writes a removal record.
+    pub(crate) removing: tokio::sync::Mutex<()>,
     /// Held by the one task that reads for the index.
     pub(crate) reading: tokio::sync::Mutex<()>,
     /// A long search holds this alone. So other tasks wait here, instead of blocking their threads at the index.
@@ -55,7 +63,33 @@ pub(crate) struct HeldIndex {
     pub(crate) unsaved_bytes: u64,
     /// See `StateSnapshot::generation`.
     generation: u64,
+    /// Where readers of the log began at the last look. The index may have hidden more, and not have shown that yet.
+    known_start: Offset,
     memory: Claim,
+    agreement: Agreement,
+    /// The limits do not apply to the messages before this offset, because removal records say what has become of them.
+    limited_from: Offset,
+}
+
+/// Whether an index has hidden only what the leader has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Agreement {
+    /// All removal records so far have confirmed that.
+    Holds,
+    /// A record has kept a message that today's limits had hidden here. The index goes on to find the last record, and
+    /// then begins anew.
+    Broken,
+}
+
+/// The removals that the records of one log before `end` have made.
+#[derive(Clone, Debug)]
+pub(crate) struct ShownRemovals {
+    pub(crate) offsets: RemovedOffsets,
+    /// `None` once their index is dropped. No read begins then, but those that are under way still need the offsets.
+    pub(crate) generation: Option<u64>,
+    pub(crate) end: Offset,
+    /// See [`SubjectIndex::unchanged_from`].
+    pub(crate) unchanged_from: Offset,
 }
 
 /// An index from the disk.
@@ -97,9 +131,13 @@ impl Indexing {
         Self {
             settings: RwLock::new(Arc::new(settings)),
             held: Mutex::default(),
+            shown: Mutex::default(),
+            is_copy: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
             purged_to: AtomicU64::new(0),
             hidden_by_other_limits: AtomicU64::new(0),
+            open_segments: Mutex::default(),
+            removing: tokio::sync::Mutex::default(),
             reading: tokio::sync::Mutex::default(),
             turns: Arc::default(),
         }
@@ -109,18 +147,47 @@ impl Indexing {
         Arc::clone(&self.settings.read())
     }
 
+    /// See [`ShownRemovals`].
+    pub(crate) fn shown_removals(&self) -> Option<ShownRemovals> {
+        self.shown.lock().clone()
+    }
+
+    pub(crate) fn set_copy(&self, is_copy: bool) {
+        self.is_copy.store(is_copy, Ordering::Relaxed);
+    }
+
     pub(crate) fn set_settings(&self, settings: JetStreamSettings, state: &PublishedState) {
-        let limits = |it: &JetStreamSettings| (it.messages_max, it.bytes_max, it.age_max, it.discard);
-        if limits(&settings) == limits(&self.settings()) {
+        if limits_as_bytes(&settings) == limits_as_bytes(&self.settings()) {
             *self.settings.write() = Arc::new(settings);
             return;
         }
         let mut held = self.held.lock();
+        let detail = Detail::of(&settings);
         *self.settings.write() = Arc::new(settings);
         self.hidden_by_other_limits.store(state.visible_start().get(), Ordering::Relaxed);
         self.drop_if_doubtful(&mut held, state);
+        let has_to_go = |index: &SubjectIndex| {
+            let lacks_detail = detail == Detail::Messages && index.detail() == Detail::Blocks;
+            lacks_detail || index.unrecorded_bytes() > 0 && !self.decides(state)
+        };
+        self.drop_if(&mut held, |held| has_to_go(&held.index));
         // The file of the index is of no use under other limits.
         held.iter_mut().for_each(|held| held.unsaved_bytes = u64::MAX);
+    }
+
+    /// Whether the limits take effect when this replica learns of them.
+    fn decides(&self, state: &PublishedState) -> bool {
+        state.seen().leads && !self.is_copy.load(Ordering::Relaxed)
+    }
+
+    fn drop_if(&self, held: &mut Option<HeldIndex>, is_dropped: impl FnOnce(&mut HeldIndex) -> bool) {
+        if held.take_if(is_dropped).is_some() {
+            self.outdate_shown();
+        }
+    }
+
+    fn outdate_shown(&self) {
+        self.shown.lock().iter_mut().for_each(|shown| shown.generation = None);
     }
 
     /// A server may learn late that a limit was raised, and hide messages by the old one. As the next leader it would
@@ -128,7 +195,7 @@ impl Indexing {
     fn drop_if_doubtful(&self, held: &mut Option<HeldIndex>, state: &PublishedState) {
         if self.is_doubtful(state) && !state.seen().leads {
             self.hidden_by_other_limits.store(0, Ordering::Relaxed);
-            *held = None;
+            self.drop_if(held, |_| true);
             state.limit_visible_start(Offset::ZERO);
         }
     }
@@ -143,13 +210,22 @@ impl Indexing {
         self.purged_to.fetch_max(start.get(), Ordering::Relaxed);
     }
 
+    pub(crate) fn purged_to(&self) -> Offset {
+        Offset::new(self.purged_to.load(Ordering::Relaxed))
+    }
+
     pub(crate) fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)
     }
 
     /// Drops the index if it has messages from `end` on, because the log no longer has those.
-    pub(crate) fn forget_from(&self, end: Offset) {
-        self.held.lock().take_if(|held| held.index.end() > end);
+    pub(crate) fn forget_from(&self, end: Offset, state: &PublishedState) {
+        let mut held = self.held.lock();
+        let may_hide_too_much = held.as_ref().is_some_and(|held| held.index.may_have_taken_too_many());
+        self.drop_if(&mut held, |held| held.index.end().max(held.limited_from) > end);
+        if held.is_none() && may_hide_too_much && self.settings().has_removals {
+            state.limit_visible_start(Offset::ZERO);
+        }
     }
 
     /// The index as it is, if there is one.
@@ -159,9 +235,21 @@ impl Indexing {
 
     /// The index, if it would still be right after a restart, and no search has it for longer than `wait`.
     pub(crate) fn lasting(&self, state: &PublishedState, wait: Duration) -> Option<MappedMutexGuard<'_, HeldIndex>> {
+        let is_whole = |held: &MappedMutexGuard<'_, HeldIndex>| {
+            let agrees = held.agreement == Agreement::Holds && held.index.end() >= held.limited_from;
+            agrees && held.index.is_settled() && held.index.damaged().count() == 0
+        };
+        self.of_open_log(state, wait).filter(|held| is_whole(held) && !self.is_doubtful(state))
+    }
+
+    /// The index, if it is about the log that is open, and no search has it for longer than `wait`.
+    pub(crate) fn of_open_log(
+        &self,
+        state: &PublishedState,
+        wait: Duration,
+    ) -> Option<MappedMutexGuard<'_, HeldIndex>> {
         let held = MutexGuard::try_map(self.held.try_lock_for(wait)?, Option::as_mut).ok()?;
-        let is_of_this_log = held.generation == state.seen().generation;
-        (is_of_this_log && !self.is_doubtful(state) && held.index.damaged().next().is_none()).then_some(held)
+        (held.generation == state.seen().generation).then_some(held)
     }
 
     /// Goes on with a stored index, unless the settings have changed since the caller has held it against them.
@@ -187,29 +275,60 @@ impl Indexing {
             self.drop_if_doubtful(held, log.state);
             // The start goes back, for example, when this server learns that the archive has earlier messages.
             let start = log.state.log_start(log.view);
-            held.take_if(|held| held.generation != log.generation || start < held.index.start());
-            held.get_or_insert_with(|| self.hold(SubjectIndex::new(start), log))
+            self.drop_if(held, |held| held.generation != log.generation || start < held.known_start);
+            held.get_or_insert_with(|| self.empty(log))
         })
+    }
+
+    fn empty(&self, log: IndexedLog<'_>) -> HeldIndex {
+        self.hold(SubjectIndex::new(log.state.log_start(log.view), Detail::of(&self.settings())), log)
     }
 
     fn hold(&self, index: SubjectIndex, log: IndexedLog<'_>) -> HeldIndex {
         let memory = log.server.subject_memory.claim(Owner::parse(&self.settings().creator).as_ref());
-        HeldIndex { index, unsaved_bytes: 0, generation: log.generation, memory }
+        let known_start = index.start();
+        HeldIndex {
+            index,
+            unsaved_bytes: 0,
+            generation: log.generation,
+            known_start,
+            memory,
+            agreement: Agreement::Holds,
+            limited_from: Offset::ZERO,
+        }
     }
 
     /// Takes in what the log has removed, and hides what is beyond the limits. `None` if the index is up to date then.
     pub(crate) fn advance(&self, held: &mut HeldIndex, log: IndexedLog<'_>) -> Option<Lack> {
+        if held.agreement == Agreement::Broken && held.index.end() >= log.end {
+            tracing::debug!("an index of subjects has hidden more than the leader, and begins anew");
+            self.outdate_shown();
+            log.state.limit_visible_start(Offset::ZERO);
+            *held = HeldIndex { limited_from: held.index.removals_end(), ..self.empty(log) };
+        }
         let index = &mut held.index;
-        log.state.show_visible_start(Offset::new(self.purged_to.load(Ordering::Relaxed)).min(log.end));
+        log.state.show_visible_start(self.purged_to().min(log.end));
         // A clock that is far ahead must not hide messages, because a trim would then delete them.
         let now = log.server.clock.is_confirmed().then(|| log.server.now());
-        let lack = match index.remove_before(log.state.log_start(log.view)) {
+        let end = log.end.max(held.limited_from);
+        held.known_start = log.state.log_start(log.view);
+        let lack = match index.remove_before(held.known_start) {
             Err(NotLoaded(offsets)) => Some(Lack::Block(offsets)),
-            Ok(()) if index.end() < log.end => Some(Lack::New(index.end()..log.end)),
+            Ok(()) if index.end() < end => Some(Lack::New(index.end()..end)),
             Ok(()) => index.enforce(&self.settings(), now).err().map(|NotLoaded(offsets)| Lack::Block(offsets)),
         };
-        if index.hidden_bytes() > 0 {
-            log.state.show_visible_start(index.start());
+        // Before the end of the log, a later removal record may still show that it has hidden too much.
+        if index.end() >= end {
+            if index.hidden_bytes() > 0 {
+                log.state.show_visible_start(index.start());
+            }
+            let offsets = index.removed().clone();
+            *self.shown.lock() = Some(ShownRemovals {
+                offsets,
+                generation: Some(held.generation),
+                end: index.end(),
+                unchanged_from: index.unchanged_from(),
+            });
         }
         let bytes = index.memory_bytes().next_multiple_of(CLAIM_STEP);
         let fits = bytes == held.memory.size() || held.memory.try_resize(bytes);
@@ -240,7 +359,7 @@ impl Indexing {
             let batches = is_near.then(|| read_until(log.view, &wanted, offsets.end, &mut budget)).flatten();
             let Some(batches) = batches else { return false };
             let end = batches.last().map_or(offsets.end, |last| last.header().end_offset().min(offsets.end));
-            if held.supply(&lack, &batches, end).is_err() {
+            if held.supply(&lack, &batches, end, &self.settings()).is_err() {
                 return false;
             }
         }
@@ -255,26 +374,58 @@ impl HeldIndex {
     }
 
     /// Gives the index all batches from the start of what it lacks up to `end`.
-    pub(crate) fn supply(&mut self, lack: &Lack, batches: &[Batch], end: Offset) -> Result<(), BatchError> {
+    pub(crate) fn supply(
+        &mut self,
+        lack: &Lack,
+        batches: &[Batch],
+        end: Offset,
+        settings: &JetStreamSettings,
+    ) -> Result<(), BatchError> {
         // The index may have been dropped and begun again while the batches were read.
         if lack.offsets().start > self.index.end() {
             return Ok(());
         }
         let opened = open_all(batches)?;
         let records = opened.iter().flat_map(OpenBatch::records).filter(|record| record.offset < end);
-        let described = Vec::from_iter(records.map(Described::of));
-        let messages = described.iter().map(Described::message);
         match lack {
             Lack::New(_) => {
-                messages.for_each(|message| self.index.push(message));
+                records.for_each(|record| self.push(record, settings));
                 self.index.pass(end);
                 let bytes = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
                 self.unsaved_bytes = self.unsaved_bytes.saturating_add(bytes);
             }
-            Lack::Block(offsets) => self.index.load(offsets, messages),
+            Lack::Block(offsets) => {
+                let messages = records.filter(|record| !Removal::is_one(record.key(), record.headers()));
+                let described = Vec::from_iter(messages.map(DescribedMessage::of));
+                self.index.load(offsets, described.iter().map(DescribedMessage::message));
+            }
         }
         Ok(())
     }
+
+    fn push(&mut self, record: RecordView<'_>, settings: &JetStreamSettings) {
+        if !Removal::is_one(record.key(), record.headers()) {
+            let limits = (record.offset >= self.limited_from).then_some(settings);
+            return self.index.push(DescribedMessage::of(record).message(), limits);
+        }
+        let Some(removal) = Removal::decode(record.offset, record.headers(), record.value()) else {
+            return self.index.note_damage(record.offset..record.offset.next());
+        };
+        let agrees = self.index.push_removal(record.offset, &removal);
+        // With damage it may lack a record, and a new beginning would end in the same way.
+        if !agrees && record.offset >= self.limited_from && self.index.damaged().count() == 0 {
+            self.agreement = Agreement::Broken;
+        }
+    }
+}
+
+/// The settings by which an index hides messages, as its file has them.
+pub(crate) fn limits_as_bytes(settings: &JetStreamSettings) -> Vec<u8> {
+    let age = settings.age_max.map(|age| u64::try_from(age.as_nanos()).unwrap_or(u64::MAX));
+    let limits = [settings.messages_max, settings.bytes_max, age, settings.subject_messages_max];
+    let mut bytes = limits.map(|limit| limit.unwrap_or(0).to_le_bytes()).concat();
+    bytes.extend([settings.discard == DiscardPolicy::New, settings.takes_rollups].map(u8::from));
+    bytes
 }
 
 /// The batches that have messages.
@@ -299,25 +450,4 @@ fn read_until(view: &LogView, offsets: &Range<Offset>, limit: Offset, budget: &m
         batches.extend(read);
     }
     Some(batches)
-}
-
-/// A stored message as the index sees it.
-pub(crate) struct Described<'a> {
-    offset: Offset,
-    time: Timestamp,
-    /// A mirror or an import may have a key that is no text.
-    subject: Cow<'a, str>,
-    bytes: u32,
-}
-
-impl<'a> Described<'a> {
-    pub(crate) fn of(record: RecordView<'a>) -> Self {
-        let key = record.key().unwrap_or_default();
-        let bytes = counted_bytes(key.len(), header_block_bytes(record.headers()), record.value().len());
-        Self { offset: record.offset, time: record.time, subject: String::from_utf8_lossy(key), bytes }
-    }
-
-    pub(crate) fn message(&self) -> IndexedMessage<'_> {
-        IndexedMessage { offset: self.offset, time: self.time, subject: &self.subject, bytes: self.bytes }
-    }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use liftbridge_commitlog::{AppendError, CommitLog, Damage, PendingSync, Shortage, SyncPolicy};
+use liftbridge_subject_index::OffsetSet;
 use liftbridge_types::{BrokerId, LeaderEpoch, Offset};
 
 use crate::context::PartitionContext;
@@ -32,6 +33,8 @@ pub(crate) struct OpenLog {
     pub(crate) log: CommitLog,
     pub(crate) producers: LogProducers,
     pub(crate) index_file: IndexFile,
+    /// The messages that the running pass of compaction erases.
+    pub(crate) erasing: OffsetSet,
     /// The followers that have reported an empty log, each with its end.
     pub(crate) empty_followers: Vec<(BrokerId, Offset)>,
     pub(crate) pending: PendingReplies,
@@ -82,6 +85,7 @@ impl OpenLog {
             log,
             producers,
             index_file: IndexFile::default(),
+            erasing: OffsetSet::default(),
             empty_followers: Vec::new(),
             pending: PendingReplies::default(),
             batch_wait: BatchWait::default(),
@@ -174,7 +178,7 @@ impl OpenLog {
     /// The log no longer has the messages from this offset on, and will use their offsets again.
     fn forget_indexed_from(&mut self, end: Offset) {
         if let Some(indexing) = self.context.indexing.get() {
-            indexing.forget_from(end);
+            indexing.forget_from(end, &self.context.published_state);
             self.context.published_state.limit_visible_start(end);
             self.index_file.forget_from(&self.context, end);
         }
@@ -183,7 +187,7 @@ impl OpenLog {
     /// Call this before messages are given up. Then they are not counted, and can be published again with their ids.
     pub(crate) fn forget_lost_ids(&mut self, lost: &Damage) -> Result<(), AppendError> {
         if let Some((indexing, first)) = self.context.indexing.get().zip(lost.first()) {
-            indexing.forget_from(first.start);
+            indexing.forget_from(first.start, &self.context.published_state);
             self.index_file.remove(&self.context);
         }
         self.producers.forget_lost_ids(lost, &mut self.log, &mut self.damaged)

@@ -124,6 +124,10 @@ pub(crate) enum Command {
     },
     /// Do a duty that has waited for its step.
     Chore(Duty),
+    /// Clean the log now, because much of it is removed.
+    Clean,
+    /// Nothing. Its completion shows that the earlier publishes are appended or refused.
+    Drain,
     /// Remove everything.
     Delete,
     /// Close cleanly, for good.

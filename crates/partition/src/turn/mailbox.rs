@@ -4,6 +4,8 @@
 //! A publish that comes in behind a pause is held until the partition is resumed. It keeps its place among the
 //! publishes, because its publisher found the partition open a moment ago. The caller that hands it in learns that
 //! it is held, and has the partition resumed.
+//!
+//! Publishes are also kept back for a moment while the leader writes a removal record: see `write/removing`.
 
 use std::collections::VecDeque;
 
@@ -32,6 +34,8 @@ impl Publishes {
                 unchanged,
                 Command::CatchUp
                 | Command::Chore(_)
+                | Command::Clean
+                | Command::Drain
                 | Command::DiskFull
                 | Command::ShedArchived(_)
                 | Command::DiscardDiverged(_)
@@ -95,6 +99,8 @@ pub(crate) struct Mailbox {
     next_turn: NextTurn,
     /// The number of events at which the turn under way stops waiting; 0 = it does not wait.
     batch_wait: usize,
+    /// The publishes that wait for a removal record, while one is under way.
+    kept_back: Option<Vec<Event>>,
 }
 
 impl Mailbox {
@@ -107,6 +113,7 @@ impl Mailbox {
             at_back: publishes,
             next_turn: NextTurn::None,
             batch_wait: 0,
+            kept_back: None,
         }
     }
 
@@ -115,8 +122,25 @@ impl Mailbox {
         self.at_back == Publishes::Held
     }
 
+    /// From now on, only removal records and other events get their turn.
+    pub(crate) fn keep_publishes_back(&mut self) {
+        self.kept_back.get_or_insert_default();
+    }
+
+    /// Ends that, and adds the publishes that have waited.
+    pub(crate) fn let_publishes_pass(&mut self, lingering: Lingering) -> Wake {
+        let waiting = self.kept_back.take().unwrap_or_default();
+        waiting.into_iter().map(|event| self.push(event, lingering)).max().unwrap_or(Wake::Nothing)
+    }
+
     /// Adds an event.
     pub(crate) fn push(&mut self, event: Event, lingering: Lingering) -> Wake {
+        if let Some(kept_back) = &mut self.kept_back
+            && matches!(&event, Event::Publish(proposal) if proposal.claims.subjects.removal_at.is_none())
+        {
+            kept_back.push(event);
+            return Wake::Nothing;
+        }
         let message_count = match &event {
             Event::Publish(proposal) => proposal.records.count() as usize,
             Event::Command(..) | Event::Peer(_) | Event::Synced(_) | Event::Duty(_) | Event::Compacted(..) => 0,
@@ -213,7 +237,7 @@ impl Mailbox {
 
     /// Whether nothing waits and no turn is due or under way.
     pub(crate) fn is_idle(&self) -> bool {
-        self.events.is_empty() && self.next_turn == NextTurn::None
+        self.events.is_empty() && self.next_turn == NextTurn::None && self.kept_back.is_none()
     }
 
     /// How many events wait.
@@ -249,6 +273,7 @@ impl Mailbox {
     pub(crate) fn drain(&mut self) -> VecDeque<Event> {
         self.next_turn = NextTurn::None;
         self.at_front = self.at_back;
+        self.events.extend(self.kept_back.take().unwrap_or_default());
         std::mem::take(&mut self.events)
     }
 

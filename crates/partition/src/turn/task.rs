@@ -200,7 +200,7 @@ impl<'a> Turn<'a> {
 
     fn on_command(&mut self, command: Command) {
         // No client waits for a chore, so the publishes before it need no outcome first.
-        if !matches!(command, Command::Chore(_)) {
+        if !matches!(command, Command::Chore(_) | Command::Clean) {
             self.catch_up_with_sync();
         }
         match command {
@@ -218,6 +218,8 @@ impl<'a> Turn<'a> {
             Command::Producers { query, reply } => self.answer_producers(query, reply),
             Command::Keys { change, reply } => self.answer_keys(change, reply),
             Command::Chore(duty) => self.partition.host.workers.blocking(|| self.on_duty(duty)),
+            Command::Clean => self.partition.host.workers.blocking(|| self.clean_now()),
+            Command::Drain => {}
             Command::Delete => self.become_deleted(),
             Command::Shutdown => self.become_stopped(),
         }

@@ -32,6 +32,7 @@ use crate::errors::PublishError;
 use crate::replica::{Leading, MetadataChange};
 use crate::requests::{Acked, Copies};
 use crate::state::{LogFailed, refusal_for, stable_end};
+use crate::write::accepted::Accepted;
 use crate::write::claims::BatchClaims;
 use crate::write::commit_times::BatchTimes;
 use crate::write::pending_replies::PendingReply;
@@ -72,7 +73,7 @@ pub(crate) struct Cycle<'a> {
     /// The error for messages that the leader accepted and now refuses.
     failure: Option<PublishError>,
     /// Set once a proposal had to be held against a JetStream stream.
-    accepted: Option<limits::Accepted>,
+    accepted: Option<Accepted>,
     /// Whether this cycle has tried in vain to bring the index of subjects up to date.
     is_index_behind: bool,
 }

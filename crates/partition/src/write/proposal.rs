@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use liftbridge_commitlog::{BatchBuilder, BatchRole, RECORD_HEADERS_MAX};
-use liftbridge_types::JetStreamSettings;
+use liftbridge_subject_index::Removal;
 use liftbridge_types::{
-    AckPolicy, HEADER_COUNT_MAX, Header, Message, REPLY_HEADER, SUBJECT_HEADER, Subject, TraceContext,
-    refuses_duplicate,
+    AckPolicy, HEADER_COUNT_MAX, Header, JetStreamSettings, Message, Offset, REPLY_HEADER, SUBJECT_HEADER, Subject,
+    TraceContext, refuses_duplicate,
 };
 
 use super::subject_claims::{self, Condition, SubjectClaims};
@@ -212,6 +212,25 @@ impl Proposal {
             records: Records::Marker(marker),
             claims: Claims { is_transactional: true, ..Claims::default() },
             payload_bytes: 0,
+            ack_policy: AckPolicy::All,
+            expected_offset: -1,
+            reply,
+            permit: AdmissionPermit::none(),
+            origin: Origin { handed_over, traces: Vec::new() },
+        }
+    }
+
+    /// A removal record for this offset. It needs no admission either, because it frees room.
+    pub(crate) fn of_removal(removal: &Removal, offset: Offset, reply: PublishReply, handed_over: Duration) -> Self {
+        let value = removal.encode();
+        let headers = Removal::HEADERS.map(|(name, value)| Header { name: name.into(), value: value.into() });
+        let mut records = BatchBuilder::new();
+        records.push(None, &value, &headers).expect("a removal record is small");
+        let subjects = SubjectClaims { removal_at: Some(offset), ..SubjectClaims::default() };
+        Self {
+            records: Records::Gathered(records),
+            claims: Claims { subjects, ..Claims::default() },
+            payload_bytes: value.len(),
             ack_policy: AckPolicy::All,
             expected_offset: -1,
             reply,

@@ -2,9 +2,9 @@
 //! log are in `perform/limits`.
 
 use bytes::Bytes;
-use liftbridge_commitlog::EncodedBatch;
-use liftbridge_subject_index::{SubjectFilter, counted_bytes, header_block_bytes};
-use liftbridge_types::{JetStreamSettings, Message, Subject, TIME_TO_LIVE_HEADER};
+use liftbridge_commitlog::{EncodedBatch, RecordView};
+use liftbridge_subject_index::{RemovalHeaders, SubjectFilter, TimeToLive, counted_bytes, header_block_bytes};
+use liftbridge_types::{JetStreamSettings, Message, Offset, Subject, TIME_TO_LIVE_HEADER};
 
 use crate::errors::{JetStreamRefusal, PublishError};
 use crate::requests::Publish;
@@ -19,13 +19,34 @@ pub(crate) struct SubjectClaims {
     pub(crate) messages: Vec<SizedSubject>,
     /// What their publisher expects of the stream before the first of them.
     pub(crate) conditions: Vec<Condition>,
+    /// Set instead of those for a removal record, which is right only at this offset.
+    pub(crate) removal_at: Option<Offset>,
 }
 
-/// The subject of a message, and the bytes that it counts for.
+/// What the limits need to know of a message.
 #[derive(Clone, Debug)]
 pub(crate) struct SizedSubject {
     pub(crate) subject: Bytes,
+    /// The bytes that it counts for.
     pub(crate) bytes: u32,
+    pub(crate) is_rollup: bool,
+    pub(crate) expires: bool,
+}
+
+impl SizedSubject {
+    pub(crate) fn of<'a, H: Iterator<Item = (&'a [u8], &'a [u8])>>(
+        subject: Bytes,
+        headers: impl Fn() -> H,
+        payload_bytes: usize,
+    ) -> Self {
+        let bytes = counted_bytes(subject.len(), header_block_bytes(headers()), payload_bytes);
+        let asked = RemovalHeaders::of(headers());
+        Self { subject, bytes, is_rollup: asked.is_rollup(), expires: asked.expires_after().is_some() }
+    }
+
+    pub(crate) fn of_record(record: RecordView<'_>) -> Self {
+        Self::of(Bytes::copy_from_slice(record.key().unwrap_or_default()), || record.headers(), record.value().len())
+    }
 }
 
 /// A publisher expects this sequence of the last message, or 0 if there is none.
@@ -41,12 +62,9 @@ impl SubjectClaims {
     pub(crate) fn of_batch(settings: &JetStreamSettings, batch: &EncodedBatch) -> Result<Self, PublishError> {
         let mut claims = Self::default();
         for record in batch.open().records() {
-            check_headers(record.headers())?;
-            let header_bytes = header_block_bytes(record.headers());
-            let bytes = check(settings, record.key(), header_bytes, record.value().len())?;
-            claims
-                .messages
-                .push(SizedSubject { subject: Bytes::copy_from_slice(record.key().unwrap_or_default()), bytes });
+            check_headers(settings, || record.headers())?;
+            check(settings, record.key(), header_block_bytes(record.headers()), record.value().len())?;
+            claims.messages.push(SizedSubject::of_record(record));
         }
         Ok(claims)
     }
@@ -54,13 +72,12 @@ impl SubjectClaims {
     /// Adds a message that has passed [`check_publish`].
     pub(crate) fn add(&mut self, message: &Message) {
         let subject = message.key.clone().unwrap_or_default();
-        let bytes = counted_bytes(subject.len(), header_block_bytes(message.header_pairs()), message.value.len());
-        self.messages.push(SizedSubject { subject, bytes });
+        self.messages.push(SizedSubject::of(subject, || message.header_pairs(), message.value.len()));
     }
 
     /// The claims of one message. Messages with conditions share no proposal.
     pub(crate) fn of_one(&self, position: u32) -> Self {
-        Self { messages: Vec::from_iter(self.messages.get(position as usize).cloned()), conditions: Vec::new() }
+        Self { messages: Vec::from_iter(self.messages.get(position as usize).cloned()), ..Self::default() }
     }
 }
 
@@ -68,7 +85,7 @@ impl SubjectClaims {
 pub(crate) fn check_publish(settings: &JetStreamSettings, request: &Publish) -> Result<Vec<Condition>, PublishError> {
     let mut conditions = Vec::new();
     for message in request.messages() {
-        check_headers(message.header_pairs())?;
+        check_headers(settings, || message.header_pairs())?;
         check(settings, message.key.as_deref(), header_block_bytes(message.header_pairs()), message.value.len())?;
         // A dead letter has the headers of its original.
         if !message.headers.is_empty() && !request.is_from_server {
@@ -78,18 +95,30 @@ pub(crate) fn check_publish(settings: &JetStreamSettings, request: &Publish) -> 
     Ok(conditions)
 }
 
-fn check_headers<'a>(mut headers: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Result<(), JetStreamRefusal> {
-    let expires = headers.any(|(name, _)| name.eq_ignore_ascii_case(TIME_TO_LIVE_HEADER.as_bytes()));
-    if expires { Err(JetStreamRefusal::TimeToLive) } else { Ok(()) }
+fn check_headers<'a, H: Iterator<Item = (&'a [u8], &'a [u8])>>(
+    settings: &JetStreamSettings,
+    headers: impl Fn() -> H,
+) -> Result<(), JetStreamRefusal> {
+    if headers().any(|(name, _)| name.eq_ignore_ascii_case(TIME_TO_LIVE_HEADER.as_bytes())) {
+        return Err(JetStreamRefusal::TimeToLive);
+    }
+    let asked = RemovalHeaders::of(headers());
+    match asked.time_to_live().map_err(|_| JetStreamRefusal::InvalidTimeToLive)? {
+        Some(_) if !settings.takes_times_to_live => Err(JetStreamRefusal::TimesToLiveOff),
+        Some(TimeToLive::Forever) if settings.age_max.is_some() => Err(JetStreamRefusal::OutlivesMaxAge),
+        _ if asked.rollup.is_none() => Ok(()),
+        _ if !settings.takes_rollups => Err(JetStreamRefusal::RollupsOff),
+        _ if !asked.is_rollup() => Err(JetStreamRefusal::InvalidRollup),
+        _ => Ok(()),
+    }
 }
 
-/// Returns the bytes that the message counts for.
 fn check(
     settings: &JetStreamSettings,
     key: Option<&[u8]>,
     header_bytes: usize,
     payload_bytes: usize,
-) -> Result<u32, PublishError> {
+) -> Result<(), PublishError> {
     let subject = key.and_then(|key| str::from_utf8(key).ok());
     let subject = subject.filter(|subject| Subject::is_literal(subject) && settings.takes(subject));
     let subject = subject.ok_or(JetStreamRefusal::OtherSubject)?;
@@ -102,7 +131,7 @@ fn check(
     if settings.bytes_max.is_some_and(|limit| u64::from(bytes) > limit) {
         return Err(JetStreamRefusal::BytesFull.into());
     }
-    Ok(bytes)
+    Ok(())
 }
 
 fn add_conditions(message: &Message, conditions: &mut Vec<Condition>) -> Result<(), PublishError> {

@@ -41,7 +41,10 @@ impl Dispatcher {
             DelayedMessages::Keep => offset,
             DelayedMessages::Skip => Offset::ZERO,
         };
+        // No preview counts these as skipped, and their stream would remove them.
+        let exhausted = self.deferred.take_exhausted(stream_partition, &(first_removed..offset));
         self.remove_deferred(stream_partition, &(first_removed..Offset::MAX));
+        exhausted.into_iter().for_each(|offset| self.deferred.exhaust(stream_partition, offset));
         for blocked in Vec::from_iter(self.deferred.blocked(stream_partition, Offset::ZERO..first_removed)) {
             self.deferred.unblock(stream_partition, blocked);
             self.mark_dirty(stream_partition, &(blocked..blocked.next()));

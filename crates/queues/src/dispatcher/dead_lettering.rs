@@ -47,7 +47,7 @@ impl Dispatcher {
         error: &str,
     ) {
         if self.settings.dead_letter.is_none() {
-            self.finish(stream_partition, &pending.offsets).totals.dropped += pending.count();
+            self.drop_failed(stream_partition, &pending, reason);
             return;
         }
 
@@ -102,12 +102,24 @@ impl Dispatcher {
             _ => false,
         };
         for pending in self.pending.cut(range.stream_partition, &range.offsets, is_same_failure) {
-            let totals = &mut self.finish(range.stream_partition, &pending.offsets).totals;
+            let reason = range.final_failure.reason;
             match result {
-                DeadLetterResult::Copied => totals.dead[range.final_failure.reason as usize] += pending.count(),
-                DeadLetterResult::Dropped => totals.dropped += pending.count(),
-                DeadLetterResult::Missed => totals.missed += pending.count(),
+                DeadLetterResult::Copied => {
+                    self.finish(range.stream_partition, &pending.offsets).totals.dead[reason as usize] +=
+                        pending.count();
+                }
+                DeadLetterResult::Dropped => self.drop_failed(range.stream_partition, &pending, reason),
+                DeadLetterResult::Missed => self.miss(range.stream_partition, &pending.offsets),
             }
+        }
+    }
+
+    /// Ends messages that have failed for good and get no dead letter.
+    fn drop_failed(&mut self, stream_partition: StreamPartition, pending: &PendingRange, reason: Reason) {
+        self.finish(stream_partition, &pending.offsets).totals.dropped += pending.count();
+        if reason == Reason::Tries && self.settings.keeps_exhausted {
+            let offsets = pending.offsets.start.get()..pending.offsets.end.get();
+            offsets.for_each(|offset| self.deferred.exhaust(stream_partition, Offset::new(offset)));
         }
     }
 

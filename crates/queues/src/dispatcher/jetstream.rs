@@ -5,14 +5,15 @@
 //! - An ack with the serial 0 names each of its messages. One with a consumer sequence is an ack of all earlier ones.
 //! - No message becomes a suspect, and an expired lock always uses up its attempt.
 //! - The end of a message's last attempt is announced, because applications build on that advisory.
+//! - Where acks remove messages from the stream, such a message stays unfinished. The application can then still get it
+//!   by its sequence.
 
 use std::ops::Range;
 
 use liftbridge_types::{Offset, QueueApi};
 
 use super::{AppliedSettlement, Dispatcher};
-use crate::state::StreamPartition;
-use crate::state::{PendingRange, Phase};
+use crate::state::{ALL_OFFSETS, PendingRange, Phase, StreamPartition, push_offset};
 use crate::ticket::{Settlement, Verdict};
 
 /// Messages whose last attempt has failed.
@@ -46,6 +47,11 @@ impl Dispatcher {
             count += pending.count();
             self.apply(*stream_partition, pending, verdict);
         }
+        if is_named && matches!(verdict, Verdict::Ack | Verdict::Reject { .. }) {
+            for offset in self.deferred.take_exhausted(*stream_partition, offsets) {
+                self.finish(*stream_partition, &(offset..offset.next()));
+            }
+        }
         // No client has seen the consumer sequences of released messages. The newest ones are used again.
         if let Some(partition) = self.partitions.get_mut(stream_partition).filter(|_| *verdict == Verdict::Release)
             && settlement.serial.checked_add(count) == Some(partition.head.totals.delivered + 1)
@@ -73,6 +79,16 @@ impl Dispatcher {
             self.deferred.pages(stream_partition, offsets).flat_map(|(id, page)| page.delayed.offsets(id.number));
         undelivered.extend(delayed.filter(|offset| offsets.contains(offset)).map(|offset| offset..offset.next()));
         undelivered
+    }
+
+    /// The messages that the queue has reached and has not finished, in no order.
+    pub fn unfinished_offsets(&self, stream_partition: StreamPartition) -> Vec<Range<Offset>> {
+        let mut offsets = Vec::from_iter(self.pending.of(stream_partition).map(|pending| pending.offsets.clone()));
+        for (id, page) in self.deferred.pages(stream_partition, &ALL_OFFSETS) {
+            let deferred = [page.delayed, page.blocked, page.exhausted].map(|set| set.offsets(id.number));
+            deferred.into_iter().flatten().for_each(|offset| push_offset(&mut offsets, offset));
+        }
+        offsets
     }
 
     /// Whether [`Self::take_exhausted`] has anything.

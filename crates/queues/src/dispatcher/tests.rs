@@ -245,7 +245,7 @@ fn retries_that_have_left_the_log_free_their_places_at_once() {
     let worker = queue.worker();
     let delivered = queue.take(worker, 5).unwrap();
     queue.answer(&delivered, retry());
-    queue.drop_removed(stream_partition(0), Offset::new(3));
+    queue.drop_removed(stream_partition(0), &span(0..3));
     queue.commit();
     assert_eq!((queue.totals().missed, queue.taken(worker, 9)), (3, Some((5..8, 1))));
 }

@@ -165,6 +165,12 @@ impl Plan {
         let name = &stream.definition.name;
         self.notes
             .extend(is_incomplete.then(|| format!("`{name}` is compacted, and may lack keys that were changed later")));
+        if self.request.at.is_some() && JetStreamSettings::has_removals_in(&stream.definition.overrides.topic_configs) {
+            self.notes.push(format!(
+                "`{name}` removes single messages: it may lack some that were removed after that time, and have some \
+                 that were removed shortly before it"
+            ));
+        }
         Ok(total)
     }
 
@@ -192,12 +198,8 @@ impl Plan {
             let name = rename.replace('%', old_name.as_str());
             definition.name = StreamName::new(&name).map_err(|error| Refused(format!("--as: {error}")))?;
             SchemaSettings::keep_subjects(&mut definition.overrides.topic_configs, old_name.as_str());
-            // No two JetStream streams may have the same subjects.
-            let configs = &mut definition.overrides.topic_configs;
-            if JetStreamSettings::are_in(configs) {
-                let ordinary = configs.iter().filter(|(name, _)| !name.starts_with(JetStreamSettings::CONFIG));
-                *configs = ordinary.map(|(name, text)| (name.to_owned(), text.to_owned())).collect();
-                self.notes.push(format!("`{name}` is an ordinary stream, so JetStream's API does not show it"));
+            if JetStreamSettings::are_in(&definition.overrides.topic_configs) {
+                self.notes.push(detach_from_subjects(&name, &mut definition.overrides.topic_configs));
             }
             // On the old subject it would get a copy of every new message of the old stream.
             match Subject::new(&name) {
@@ -205,6 +207,8 @@ impl Plan {
                 Err(_) => definition.overrides.topic_configs.set(TopicConfigs::LISTENS, "false"),
             }
         }
+        let configs = &mut definition.overrides.topic_configs;
+        JetStreamSettings::note_copy(&configs.clone(), node.replicas.clock.now(), configs);
         // These may have come from the old servers' configuration.
         let used = || stream.pointers.iter().filter(|pointer| pointer.manifest.is_some());
         let settings = node.replicas.defaults.applied().streams.with_overrides(&definition.overrides);
@@ -296,4 +300,19 @@ impl Plan {
             notes: self.notes.iter().cloned().chain(of_transactions).collect(),
         }
     }
+}
+
+/// No two JetStream streams may have the same subjects, so one that gets another name gives up its own. Returns a note.
+fn detach_from_subjects(name: &str, configs: &mut TopicConfigs) -> String {
+    // Only the index of a JetStream stream knows which messages are removed.
+    if JetStreamSettings::has_removals_in(configs) {
+        configs.set(JetStreamSettings::SUBJECTS, name);
+        return format!(
+            "`{name}` takes only messages on the subject `{name}`. Its messages keep their subjects, so no client finds the \
+             keys of a bucket there: read them with `liftbridge-admin subscribe`"
+        );
+    }
+    let ordinary = configs.iter().filter(|(name, _)| !name.starts_with(JetStreamSettings::CONFIG));
+    *configs = ordinary.map(|(name, text)| (name.to_owned(), text.to_owned())).collect();
+    format!("`{name}` is an ordinary stream, so JetStream's API does not show it")
 }

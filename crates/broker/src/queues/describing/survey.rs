@@ -261,6 +261,9 @@ impl QueueCalls<'_> {
             let mut backlog = None;
             if let Some(log) = backlogs.logs.get(&head.key()) {
                 let unread = self.node.lag(stream.as_str(), head.partition, log, Some(head.offset));
+                // The log of a JetStream stream can end with offsets whose messages are all removed.
+                let unread =
+                    unread.map(|count| if backlogs.times_at(head) == OldestTimes::NoMessage { 0 } else { count });
                 backlog = unread.map(|unread| unread + progress.due + progress.blocked);
                 if progress.trouble.is_none() {
                     progress.trouble = survey.log_trouble(&progress, log, backlogs);

@@ -214,7 +214,7 @@ impl QueueCalls<'_> {
             return Ok(ReplayStep::Kept(ReplayObstacle::BodyLeftOut));
         }
         // A search for the key would prove nothing: its tombstone may be gone, and a value may come after the search.
-        if stream.settings.compact_enabled && stored.record.key.is_some() && if_gone != IfGone::Overwrite {
+        if stream.settings.replaces_messages() && stored.record.key.is_some() && if_gone != IfGone::Overwrite {
             return Ok(ReplayStep::Kept(ReplayObstacle::NewerValue));
         }
         if if_gone == IfGone::Keep {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use liftbridge_commitlog::BatchRole;
+use liftbridge_commitlog::{Batch, BatchRole};
 use liftbridge_types::Offset;
 
 use super::{AtEnd, Subscription};
@@ -22,12 +22,11 @@ impl Subscription {
         // Usually the last batch is in memory, and has a record at each of its offsets.
         let tail = self.reader.view.read_tail(last, end, 1).unwrap_or_default();
         let tail = without_hidden(tail, &self.reader.partition.published_state().hidden()).unwrap_or_default();
-        if tail.first().filter(|batch| batch.role() == BatchRole::Plain).map(|batch| batch.header()).is_some_and(
-            |header| {
-                BatchMarks::of(header).are_none()
-                    && u64::from(header.record_count) == header.end_offset().since(header.base_offset)
-            },
-        ) {
+        let is_plain = |batch: &&Batch| batch.role() == BatchRole::Plain && !self.reader.partition.has_removals();
+        if tail.first().filter(is_plain).map(|batch| batch.header()).is_some_and(|header| {
+            BatchMarks::of(header).are_none()
+                && u64::from(header.record_count) == header.end_offset().since(header.base_offset)
+        }) {
             return Some(last);
         }
         match tokio::time::timeout(SEARCH_TIME_MAX, self.next_of(Self::deliver, AtEnd::Return)).await {

@@ -1,8 +1,10 @@
 //! Compares a proposal's stamp and message ids with those in the log, before the leader sees the proposal.
 
+use std::ops::Range;
+
 use liftbridge_commitlog::{AppendError, CommitLog};
 use liftbridge_replication::{Event, Producers, Proposal as LeaderProposal, ProposalId, Verdict};
-use liftbridge_types::{Offset, Sequence};
+use liftbridge_types::{AckPolicy, Offset, Sequence};
 
 use super::Cycle;
 use crate::errors::PublishError;
@@ -120,15 +122,19 @@ impl Cycle<'_> {
     /// Has the leader answer the proposal like its first copy, which begins at `offset`.
     pub(super) fn repeat(&mut self, proposal: Proposal, offset: Offset, duplicate: Duplicate) -> Option<Proposal> {
         let Proposal { records, ack_policy, expected_offset, reply, permit, .. } = proposal;
-        let (open, count) = (&mut *self.replica.open, u64::from(records.count()));
-        let metrics = &open.context.server.metrics;
+        let count = u64::from(records.count());
+        let metrics = &self.replica.open.context.server.metrics;
         if duplicate.is_by_id() { &metrics.duplicates_by_id } else { &metrics.duplicates_by_stamp }.increment(count);
         let pending = PendingReply { reply, expected_offset, duplicate: Some(duplicate), _permit: permit };
-        let repeated =
-            Event::Repeated { id: open.pending.insert(pending), offsets: offset..offset.plus(count), ack_policy };
+        self.answer_like_stored(pending, offset..offset.plus(count), ack_policy);
+        None
+    }
+
+    /// Has the leader give the answer that the publisher of these stored messages would get.
+    pub(super) fn answer_like_stored(&mut self, pending: PendingReply, offsets: Range<Offset>, ack_policy: AckPolicy) {
+        let repeated = Event::Repeated { id: self.replica.open.pending.insert(pending), offsets, ack_policy };
         self.replica.leader.step(self.began_at, repeated, &mut self.buffers.effects);
         self.carry_out();
-        None
     }
 }
 

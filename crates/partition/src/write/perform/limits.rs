@@ -1,72 +1,30 @@
 //! Holds a proposal against the limits of a JetStream stream, and against what its publisher expects. That happens in
 //! the turn, so no other publish can come in between. Messages that are not committed yet count, too.
 
-use std::collections::HashMap;
-
-use bytes::Bytes;
 use liftbridge_commitlog::OpenBatch;
-use liftbridge_subject_index::{SubjectFilter, SubjectIndex};
-use liftbridge_types::{DiscardPolicy, JetStreamSettings, Offset};
+use liftbridge_subject_index::{Removal, SubjectIndex};
+use liftbridge_types::{AckPolicy, DiscardPolicy, JetStreamSettings, Offset};
 
 use super::Cycle;
 use crate::errors::{JetStreamRefusal, PublishError};
 use crate::replica::Leading;
-use crate::state::indexing::{Described, Indexing, open_all, read_locally};
+use crate::state::indexing::{Indexing, open_all, read_locally};
+use crate::write::accepted::Accepted;
+use crate::write::pending_replies::PendingReply;
 use crate::write::proposal::Proposal;
+use crate::write::publish_reply::PublishReply;
 use crate::write::subject_claims::{Condition, SizedSubject, SubjectClaims};
 
 /// The admission of publishes bounds what is not committed. This is a second bound, for a turn's time.
 const UNCOMMITTED_BYTES_MAX: usize = 128 * 1024 * 1024;
 
-/// The stream with all that its leader has accepted. The index has only the committed messages.
-#[derive(Debug)]
-pub(super) struct Accepted {
-    count: u64,
-    bytes: u64,
-    /// The last message of each subject, among those that the index did not have.
-    last: HashMap<Bytes, Offset>,
-    /// How far the index reached then.
-    indexed_end: Offset,
-}
-
-impl Accepted {
-    pub(super) fn add(&mut self, first: Offset, messages: &[SizedSubject]) {
-        for (position, SizedSubject { subject, bytes }) in (0..).zip(messages) {
-            self.count += 1;
-            self.bytes += u64::from(*bytes);
-            self.last.insert(subject.clone(), first.plus(position));
-        }
-    }
-
-    fn last_of(&self, filter: &SubjectFilter, index: &SubjectIndex) -> Option<Offset> {
-        let uncommitted = if filter.has_wildcard() {
-            let matching = self.last.iter().filter(|(subject, _)| filter.matches(&String::from_utf8_lossy(subject)));
-            matching.map(|(_, offset)| *offset).max()
-        } else {
-            filter.0.iter().filter_map(|subject| self.last.get(subject.as_str().as_bytes()).copied()).max()
-        };
-        uncommitted.or_else(|| index.last_of(filter))
-    }
-
-    fn check_room(&self, settings: &JetStreamSettings, messages: &[SizedSubject]) -> Result<(), JetStreamRefusal> {
-        let bytes: u64 = messages.iter().map(|message| u64::from(message.bytes)).sum();
-        if settings.messages_max.is_some_and(|limit| self.count + messages.len() as u64 > limit) {
-            Err(JetStreamRefusal::MessagesFull)
-        } else if settings.bytes_max.is_some_and(|limit| self.bytes + bytes > limit) {
-            Err(JetStreamRefusal::BytesFull)
-        } else {
-            Ok(())
-        }
-    }
-
-    fn has_subject(&self, subject: &Bytes, index: &SubjectIndex) -> bool {
-        self.last.contains_key(subject) || index.has_subject(&String::from_utf8_lossy(subject))
-    }
-}
-
 impl Cycle<'_> {
     /// Returns the proposal if the stream takes it. Otherwise it is answered.
     pub(super) fn unless_beyond_limits(&mut self, proposal: Proposal) -> Option<Proposal> {
+        if proposal.claims.subjects.removal_at.is_some_and(|offset| offset != self.next_offset()) {
+            proposal.reply.answer(Err(PublishError::LeadershipMoved));
+            return None;
+        }
         // A leader that may not judge refuses the proposal anyway.
         if proposal.claims.subjects.messages.is_empty() || !self.replica.leader.may_judge() {
             return Some(proposal);
@@ -75,10 +33,28 @@ impl Cycle<'_> {
         let may_take_some = refusal != JetStreamRefusal::IndexNotReady.into() && !proposal.claims.is_atomic;
         if may_take_some && proposal.records.count() > 1 {
             proposal.split().into_iter().for_each(|single| self.propose(single));
+        } else if let PublishError::IncorrectOffset { next, .. } = refusal {
+            self.refuse_when_committed(proposal, next, refusal);
         } else {
             proposal.reply.answer(Err(refusal));
         }
         None
+    }
+
+    /// A wrong expected sequence tells the publisher of the message before `end`. If it heard of that before the
+    /// commit, its next read could lack that message.
+    fn refuse_when_committed(&mut self, proposal: Proposal, end: Offset, refusal: PublishError) {
+        let Proposal { reply, expected_offset, permit, .. } = proposal;
+        let Some(last) = end.previous().filter(|last| *last >= self.replica.leader.high_watermark()) else {
+            return reply.answer(Err(refusal));
+        };
+        self.append();
+        if end > self.replica.open.log.log_end() {
+            return reply.answer(Err(self.failure.clone().unwrap_or(PublishError::NotLeader)));
+        }
+        let reply = PublishReply::calling(move |outcome| reply.answer(outcome.and(Err(refusal))));
+        let pending = PendingReply { reply, expected_offset, duplicate: None, _permit: permit };
+        self.answer_like_stored(pending, last..end, AckPolicy::All);
     }
 
     /// The offset that the next message gets.
@@ -86,16 +62,17 @@ impl Cycle<'_> {
         self.replica.open.log.log_end().plus(self.buffers.builder.record_count().into())
     }
 
-    fn check_limits(&mut self, SubjectClaims { messages, conditions }: &SubjectClaims) -> Result<(), PublishError> {
+    fn check_limits(&mut self, claims: &SubjectClaims) -> Result<(), PublishError> {
         let context = std::sync::Arc::clone(&self.replica.open.context);
         let Some(indexing) = context.indexing.get() else { return Ok(()) };
         let settings = indexing.settings();
-        let has_limit = settings.messages_max.is_some() || settings.bytes_max.is_some();
-        let needs_room = has_limit && settings.discard == DiscardPolicy::New;
-        let takes_new_subjects = !indexing.is_full();
-        if !needs_room && takes_new_subjects && conditions.iter().all(|condition| condition.filter.is_none()) {
-            return conditions.iter().try_for_each(|condition| check_condition(condition, self.next_offset()));
+        let is_full = indexing.is_full();
+        // Behind a removal record, the next offset is not the sequence of the last message.
+        let needs_index = |condition: &Condition| condition.filter.is_some() || settings.has_removals;
+        if !refuses_when_full(&settings) && !is_full && !claims.conditions.iter().any(needs_index) {
+            return claims.conditions.iter().try_for_each(|condition| check_condition(condition, self.next_offset()));
         }
+        self.accepted.take_if(|accepted| indexing.held().is_none_or(|held| held.index.end() != accepted.indexed_end));
         if self.accepted.is_none() && !self.is_index_behind {
             self.append();
             self.refusal_after_failure().map_or(Ok(()), Err)?;
@@ -103,30 +80,38 @@ impl Cycle<'_> {
             self.is_index_behind = self.accepted.is_none();
         }
         // Another task may have begun the index anew since.
-        let both = self.accepted.as_ref().zip(indexing.held());
-        let Some((accepted, held)) = both.filter(|(accepted, held)| held.index.end() >= accepted.indexed_end) else {
+        let both = self.accepted.as_mut().zip(indexing.held());
+        let Some((accepted, held)) = both.filter(|(accepted, held)| held.index.end() == accepted.indexed_end) else {
             return Err(JetStreamRefusal::IndexNotReady.into());
         };
-        for condition in conditions {
-            let Some(filter) = &condition.filter else {
-                check_condition(condition, self.next_offset())?;
-                continue;
-            };
-            let last = accepted.last_of(filter, &held.index);
-            if held.index.damage_after(last).is_some() {
-                return Err(JetStreamRefusal::IndexNotReady.into());
-            }
-            check_condition(condition, last.map_or(Offset::ZERO, Offset::next))?;
+        accepted.count_added(&held.index, &settings);
+        for condition in &claims.conditions {
+            check_condition(condition, sequence_for(condition, accepted, &held.index)?)?;
         }
-        if needs_room {
-            accepted.check_room(&settings, messages)?;
+        if refuses_when_full(&settings) {
+            accepted.check_room(&claims.messages, &held.index, &settings)?;
         }
-        if !takes_new_subjects && !messages.iter().all(|message| accepted.has_subject(&message.subject, &held.index)) {
+        if is_full && !claims.messages.iter().all(|message| accepted.fits_full_index(message, &held.index, &settings)) {
             held.count_refusal();
             return Err(JetStreamRefusal::IndexFull.into());
         }
         Ok(())
     }
+}
+
+fn refuses_when_full(settings: &JetStreamSettings) -> bool {
+    let has_limit = settings.messages_max.is_some() || settings.bytes_max.is_some();
+    has_limit && settings.discard == DiscardPolicy::New || settings.subject_discard == DiscardPolicy::New
+}
+
+/// The sequence that a condition is about.
+fn sequence_for(condition: &Condition, accepted: &Accepted, index: &SubjectIndex) -> Result<Offset, JetStreamRefusal> {
+    let Some(filter) = &condition.filter else { return Ok(accepted.sequence_end) };
+    let last = accepted.last_of(filter, index);
+    if index.damage_after(last).is_some() {
+        return Err(JetStreamRefusal::IndexNotReady);
+    }
+    Ok(last.map_or(Offset::ZERO, Offset::next))
 }
 
 /// The sequence of a message is the offset behind it.
@@ -161,19 +146,18 @@ impl Leading<'_> {
         let log = self.open.context.indexed_log(&view, seen.generation, seen.decided.decided_end);
         let mut held = indexing.lock(log);
         indexing.catch_up(&mut held, log).then_some(())?;
-        let mut accepted = Accepted {
-            count: held.index.count(),
-            bytes: held.index.bytes(),
-            last: HashMap::new(),
-            indexed_end: held.index.end(),
-        };
+        let mut accepted = Accepted::of(&held.index);
         let uncommitted = held.index.end()..self.open.log.log_end();
         drop(held);
         let mut budget = UNCOMMITTED_BYTES_MAX;
         let opened = open_all(&read_locally(&view, &uncommitted, &mut budget)?).ok()?;
         for record in opened.iter().flat_map(OpenBatch::records).filter(|record| uncommitted.contains(&record.offset)) {
-            let subject = Bytes::copy_from_slice(record.key().unwrap_or_default());
-            accepted.add(record.offset, &[SizedSubject { subject, bytes: Described::of(record).message().bytes }]);
+            // Publishes wait behind a removal record until it is committed, unless that takes long or the leader is
+            // new.
+            if Removal::is_one(record.key(), record.headers()) {
+                return None;
+            }
+            accepted.add(record.offset, &[SizedSubject::of_record(record)]);
         }
         Some(accepted)
     }

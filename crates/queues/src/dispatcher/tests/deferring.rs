@@ -135,11 +135,22 @@ fn deferred_messages_that_leave_the_log_are_missed_and_free_their_keys() {
     leader.save();
     leader.log = Box::new(move |offset| if offset == 6 { log(offset) } else { None });
     leader.crash();
-    leader.queue.drop_removed(stream_partition(0), Offset::new(3));
+    leader.queue.drop_removed(stream_partition(0), &span(0..3));
     leader.queue.set_wall_time(1000);
     assert_eq!(leader.take_all(), NOTHING);
     leader.save();
     assert_eq!((leader.take_all(), leader.queue.totals().missed), (vec![6], 6));
+}
+
+#[test]
+fn a_removal_in_the_middle_of_the_log_strands_no_earlier_message() {
+    let mut leader = Leader::new(&[("order", "key")], 5, |offset| message(offset, None, Some(offset.min(2) / 2)));
+    assert_eq!(leader.take_all(), [0, 2]);
+    leader.queue.drop_removed(stream_partition(0), &span(3..4));
+    leader.settle(0, Verdict::Ack);
+    leader.settle(2, Verdict::Ack);
+    leader.save();
+    assert_eq!(leader.take_all(), [1, 4]);
 }
 
 #[test]

@@ -74,3 +74,32 @@ fn an_ack_of_all_earlier_messages_leaves_out_those_that_no_client_has_got() {
     assert_eq!(queue.totals().acked, 4);
     assert_eq!(queue.taken(worker, 9), Some((2..4, 1)));
 }
+
+#[test]
+fn an_exhausted_message_stays_unfinished_through_a_load_until_it_is_acked_or_removed() {
+    let mut queue = consumer(&[("tries", "1"), ("open-max", "3"), ("keeps-exhausted", "true")]);
+    let worker = queue.worker();
+    queue.take(worker, 3).unwrap();
+    queue.settle_offsets(1..2, Verdict::Ack);
+    queue.advance_time(30_000);
+    let mut state = queue.begin_write().remove(0);
+    state.pages = state.pages.iter().map(|page| Page::decode(&page.encode()).unwrap()).collect();
+    queue.load(state, Offset::MAX);
+    assert_eq!(queue.unfinished_offsets(stream_partition(0)), [span(0..1), span(2..3)]);
+
+    assert_eq!(queue.settle_offsets(0..1, Verdict::Ack), []);
+    queue.drop_removed(stream_partition(0), &span(2..3));
+    assert_eq!(queue.unfinished_offsets(stream_partition(0)), []);
+    assert_eq!((queue.totals().dropped, queue.totals().missed), (2, 0));
+}
+
+#[test]
+fn a_seek_leaves_the_exhausted_messages_that_it_passes() {
+    let mut queue = consumer(&[("tries", "1"), ("keeps-exhausted", "true")]);
+    let worker = queue.worker();
+    queue.take(worker, 1).unwrap();
+    queue.advance_time(30_000);
+    queue.leave(worker, LeaveReason::Closed);
+    queue.seek(stream_partition(0), Offset::new(5), DelayedMessages::Skip).unwrap();
+    assert_eq!(queue.unfinished_offsets(stream_partition(0)), [span(0..1)]);
+}

@@ -116,8 +116,8 @@ pub(super) const KEYS: &[Key] = &[
         "limits.subjects.bytes",
         Kind::Size(MIB, i64::MAX),
         "512MiB",
-        "Most memory for the indexes of JetStream streams. A subject counts about 150 bytes. At the limit, messages \
-         with new subjects are refused.",
+        "Most memory for the indexes of JetStream streams. A subject counts about 150 bytes, and each further value in \
+         the history of a key about 40. At the limit, messages with new subjects are refused.",
     ),
     works(
         "limits.history.bytes",

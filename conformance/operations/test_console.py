@@ -344,10 +344,21 @@ def test_a_user_logs_in_and_sees_only_what_the_rules_allow(page, new_server):
     expect(page.get_by_role("button", name="Delete")).to_have_count(0)
     api = f"{server.url}/console/api"
     assert page.request.delete(f"{api}/v1/streams/weather", data={}, headers={"Origin": server.url}).status == 403
-    for path in ["messages?stream=salaries&from=earliest", "export?stream=salaries&from=end&format=csv", "log", "cluster", "settings", "users", "backups"]:
+    for path in [
+        "messages?stream=salaries&from=earliest",
+        "export?stream=salaries&from=end&format=csv",
+        "log",
+        "cluster",
+        "settings",
+        "users",
+        "backups",
+    ]:
         assert page.request.get(f"{api}/{path}").status == 403, path
 
-    for wish in [{"change": "remove_user", "name": "ada"}, {"change": "put_user", "name": "eve", "password": "x", "is_new": True}]:
+    for wish in [
+        {"change": "remove_user", "name": "ada"},
+        {"change": "put_user", "name": "eve", "password": "x", "is_new": True},
+    ]:
         assert page.request.post(f"{api}/access", data=wish, headers={"Origin": server.url}).status == 403
 
     page.get_by_role("link", name="Access").click()
@@ -429,6 +440,7 @@ def test_every_page_of_a_cluster_is_accessible_in_light_and_dark(page, new_clust
         "cluster?tab=moves": "No replica is being moved.",
         "cluster?tab=mqtt": "No sessions.",
         "cluster?tab=log": "broker started",
+        "buckets": "No buckets.",
         "clients": "Last refusal",
         "access": "No rules.",
         "publish": "Ack policy",

@@ -5,6 +5,7 @@
 
 mod access;
 mod backups;
+mod buckets;
 mod call;
 mod changes;
 mod clients;
@@ -64,6 +65,7 @@ const FILES: &[(&str, &str)] = files![
     "streams.js",
     "stream.js",
     "stream_changes.js",
+    "buckets.js",
     "figures.js",
     "chart.js",
     "history.js",
@@ -178,6 +180,8 @@ async fn try_answer(console: &Console, request: Request) -> Result<Response, Ref
                 "backups" => backups::list(&call).await?,
                 "explain" => partitions::explain(&call).await?,
                 "messages" => messages::search(&call).await?,
+                "buckets" => buckets::list(&call)?,
+                "keys" => buckets::keys(&call).await?,
                 "export" => return export::export(&call).await,
                 "live" => return live::live(&call).await,
                 "value" => return messages::download(&call).await,

@@ -8,6 +8,7 @@ use axum::http::request::Parts;
 use liftbridge_auth::{Action, Authorized};
 use liftbridge_broker::Broker;
 use liftbridge_gate::{Caller, Need};
+use liftbridge_pool::Claim;
 use serde::de::DeserializeOwned;
 
 use super::Console;
@@ -58,6 +59,12 @@ impl<'a> Call<'a> {
 
     pub(super) fn ask(&self, action: Action) -> Result<Authorized<()>, Refusal> {
         Ok(self.caller.ask(Need::on_cluster(action))?)
+    }
+
+    /// A place among the searches of the server.
+    pub(super) fn search_place(&self) -> Result<Claim, Refusal> {
+        let owner = Some(self.caller.owner());
+        Ok(self.console.searches.try_take(owner, 1).ok_or_else(|| self.console.searches.refuse(owner))?)
     }
 
     /// The client, as the routes of the API take it.

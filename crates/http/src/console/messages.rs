@@ -39,8 +39,7 @@ impl Search {
             (from, "") => (Direction::Forward, from),
             _ => return Err(Refusal::bad_parameter("`before` needs `from=end`, and a position of an earlier page")),
         };
-        let (searches, owner) = (&call.console.searches, Some(call.caller.owner()));
-        let permit = searches.try_take(owner, 1).ok_or_else(|| searches.refuse(owner))?;
+        let permit = call.search_place()?;
         let (request, filter) = (request(call, from)?, Filter::new(|name| call.text(name))?);
         Ok(Self { reader: MergedReader::open(&call.console.api, &request, direction, filter).await?, _permit: permit })
     }

@@ -2,6 +2,7 @@
 
 import { access } from "./access.js";
 import { get, post } from "./api.js";
+import { bucket, buckets } from "./buckets.js";
 import { clients } from "./clients.js";
 import { cluster } from "./cluster.js";
 import { address, dialog, element, field, fill, form, note, submit, table } from "./dom.js";
@@ -16,11 +17,19 @@ import { icebergTable, tables } from "./tables.js";
 
 /** @type {Map<string, (visit: Visit) => any>} */
 const PAGES = new Map([
-  ...Object.entries({ overview, streams, groups, tables, clients, schemas, cluster, access, publish }),
-  ...Object.entries({ stream, group, queue, table: icebergTable, schema }),
+  ...Object.entries({ overview, streams, groups, buckets, tables, clients, schemas, cluster, access, publish }),
+  ...Object.entries({ stream, group, queue, bucket, table: icebergTable, schema }),
 ]);
 /** The list that a page belongs to. */
-const PARENTS = { stream: "streams", group: "groups", queue: "groups", table: "tables", schema: "schemas" };
+const PARENTS = {
+  stream: "streams",
+  group: "groups",
+  queue: "groups",
+  buckets: "streams",
+  bucket: "streams",
+  table: "tables",
+  schema: "schemas",
+};
 const REFRESH_MILLISECONDS = 5000;
 const RENEWAL_MILLISECONDS = 30_000;
 const FOCUSABLE = "a, button, [tabindex]";
@@ -62,8 +71,8 @@ export class Visit {
     return Promise.all(this.#refreshers.map((refresh) => refresh()));
   }
 
-  /** An element that shows what `draw` returns, and is drawn anew every few seconds. @param {() => Promise<any>} draw */
-  refreshing(draw) {
+  /** An element that shows what `draw` returns, and is drawn anew after each interval. @param {() => Promise<any>} draw */
+  refreshing(draw, milliseconds = REFRESH_MILLISECONDS) {
     const [failure, content] = [element("p", { class: "bad", role: "alert" }), element("div")];
     let [newest, timer] = [0, 0];
     const refresh = async () => {
@@ -80,7 +89,7 @@ export class Visit {
       wait();
     };
     const wait = () => {
-      timer = setTimeout(() => this.signal.aborted || (isBusy() ? wait() : refresh()), REFRESH_MILLISECONDS);
+      timer = setTimeout(() => this.signal.aborted || (isBusy() ? wait() : refresh()), milliseconds);
     };
     this.#refreshers.push(refresh);
     refresh();

@@ -47,6 +47,7 @@ export function streams(visit) {
       "Find a stream",
       choice("Sort by", "sort", orders, visit.parameters.sort),
       button("Create a stream", create),
+      link("Buckets", "buckets"),
     ),
     visit.refreshing(draw),
   ];

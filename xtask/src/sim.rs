@@ -22,6 +22,8 @@ pub(crate) enum World {
     /// A cluster with JetStream's clients.
     #[value(name = "jetstream")]
     JetStream,
+    /// A cluster with JetStream streams that remove single messages.
+    Removals,
     /// A cluster that keeps an Iceberg table.
     Tables,
     /// Each, in turn.
@@ -37,6 +39,7 @@ impl World {
             Self::Federation => "federation",
             Self::Mqtt => "mqtt",
             Self::JetStream => "jetstream",
+            Self::Removals => "removals",
             Self::Tables => "tables",
             Self::All => "all",
         }

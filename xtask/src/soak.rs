@@ -49,7 +49,15 @@ pub(crate) fn run(arguments: &SoakArguments) -> Result<(), Failure> {
         program,
         worlds: match arguments.world {
             World::All => {
-                vec![World::Node, World::Cluster, World::Federation, World::Mqtt, World::JetStream, World::Tables]
+                vec![
+                    World::Node,
+                    World::Cluster,
+                    World::Federation,
+                    World::Mqtt,
+                    World::JetStream,
+                    World::Removals,
+                    World::Tables,
+                ]
             }
             world => vec![world],
         },

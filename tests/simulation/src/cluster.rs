@@ -39,7 +39,7 @@ mod words;
 mod world;
 
 pub use fault::ClusterFault;
-pub use jetstream::JetStreamFault;
+pub use jetstream::{JetStreamFault, RemovalFault};
 pub use mqtt::MqttFault;
-pub use run::{run_cluster, run_federation, run_jetstream, run_mqtt, run_tables};
+pub use run::{run_cluster, run_federation, run_jetstream, run_mqtt, run_removals, run_tables};
 pub use tables::TableFault;

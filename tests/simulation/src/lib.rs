@@ -24,8 +24,8 @@ mod trace;
 mod world;
 
 pub use cluster::{
-    ClusterFault, JetStreamFault, MqttFault, TableFault, run_cluster, run_federation, run_jetstream, run_mqtt,
-    run_tables,
+    ClusterFault, JetStreamFault, MqttFault, RemovalFault, TableFault, run_cluster, run_federation, run_jetstream,
+    run_mqtt, run_removals, run_tables,
 };
 pub use run::{Failure, WorldKind, run};
 pub use summary::{ACKED, REUSED_FILES, Summary};

@@ -18,6 +18,8 @@ pub enum WorldKind {
     Mqtt,
     /// A cluster with JetStream's clients.
     JetStream,
+    /// A cluster with JetStream streams that remove single messages.
+    Removals,
     /// A cluster that keeps an Iceberg table.
     Tables,
 }
@@ -31,6 +33,7 @@ impl WorldKind {
             Self::Federation => "federation",
             Self::Mqtt => "mqtt",
             Self::JetStream => "jetstream",
+            Self::Removals => "removals",
             Self::Tables => "tables",
         }
     }

@@ -349,6 +349,50 @@ fn each_planted_fault_breaks_its_rule_about_jetstream() {
 
 #[test]
 #[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
+fn no_seed_with_removals_breaks_a_rule() {
+    let sum = check_world("removals", 0, 6);
+    for (name, least) in [
+        ("removals: conditional puts stored", 100),
+        ("removals: conditional puts refused", 30),
+        ("removals: gets", 400),
+        ("removals: deletes and purges", 30),
+        ("removals: changes of the limit", 3),
+        ("removals: descriptions", 150),
+        ("removals: acks", 80),
+        ("removals: watchers", 12),
+        ("removals: records", 100),
+        ("removals: messages freed on a disk", 300),
+        ("removals: indexes rebuilt", 4),
+        ("leaderships", 100),
+    ] {
+        assert!(sum.count(name) >= least, "the runs reach too few of `{name}`:\n{sum}");
+    }
+    assert!(sum.count("partitions given up") * 10 <= sum.count("partitions"), "too much is excused:\n{sum}");
+}
+
+#[test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
+fn each_planted_fault_breaks_its_rule_about_removals() {
+    for (fault, expected) in [
+        ("StaleGet", "which is needed"),
+        ("LostCondition", "and follows"),
+        ("LostDelete", "gone since"),
+        ("WrongCount", "and a scan finds"),
+        ("ForgetfulRestart", "the rebuilt indexes have"),
+        ("EarlyAck", "which is needed"),
+        ("DeafWatcher", "never gets sequence"),
+    ] {
+        let is_caught = |seed| {
+            let output = run_one("removals", seed, 0, &["--fault", fault]);
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(expected)
+        };
+        assert!(CALM_SEEDS.into_iter().any(is_caught), "{fault} is not caught in the seeds {CALM_SEEDS:?}");
+    }
+    assert_eq!(check_steps("removals", *CALM_SEEDS.start(), 1, 0).count("removals: indexes rebuilt"), 1);
+}
+
+#[test]
+#[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
 fn no_seed_with_a_table_breaks_a_rule() {
     let sum = check_world("tables", 0, 5);
     for (name, least) in [
@@ -394,7 +438,7 @@ fn each_planted_fault_breaks_its_rule_about_tables() {
 #[cfg(target_os = "linux")] // Other systems have another source of random bytes.
 #[ignore = "slow: `cargo xtask ci slow-tests` runs it"]
 fn a_seed_is_one_run_of_whole_servers() {
-    for world in ["cluster", "federation", "mqtt", "jetstream", "tables"] {
+    for world in ["cluster", "federation", "mqtt", "jetstream", "removals", "tables"] {
         assert_eq!(check_world(world, 1, 1), check_world(world, 1, 1));
     }
 }

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use liftbridge_dice::Dice;
 use liftbridge_simulation::{
-    Failure, Summary, WorldKind, run, run_cluster, run_federation, run_jetstream, run_mqtt, run_tables,
+    Failure, Summary, WorldKind, run, run_cluster, run_federation, run_jetstream, run_mqtt, run_removals, run_tables,
 };
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -110,7 +110,8 @@ fn log_as_asked() -> Result<(), String> {
 }
 
 fn simulate(arguments: &[String]) -> Result<(), String> {
-    let usage = "usage: sim --world node|cluster|federation|mqtt|jetstream|tables|all --seed N --steps M --seeds K";
+    let usage = "usage: sim --world node|cluster|federation|mqtt|jetstream|removals|tables|all \
+                 --seed N --steps M --seeds K";
     let value = |name: &str| arguments.iter().skip_while(|argument| *argument != name).nth(1).ok_or(usage);
     let number = |name: &str| value(name)?.parse::<u64>().map_err(|_| usage);
     let (first, steps) = (number("--seed")?, number("--steps")?);
@@ -123,6 +124,7 @@ fn simulate(arguments: &[String]) -> Result<(), String> {
         "federation" => &[WorldKind::Federation],
         "mqtt" => &[WorldKind::Mqtt],
         "jetstream" => &[WorldKind::JetStream],
+        "removals" => &[WorldKind::Removals],
         "tables" => &[WorldKind::Tables],
         "all" => &[
             WorldKind::Node,
@@ -130,6 +132,7 @@ fn simulate(arguments: &[String]) -> Result<(), String> {
             WorldKind::Federation,
             WorldKind::Mqtt,
             WorldKind::JetStream,
+            WorldKind::Removals,
             WorldKind::Tables,
         ],
         "one-node" => return tell_parent(run(first, steps)),
@@ -145,6 +148,10 @@ fn simulate(arguments: &[String]) -> Result<(), String> {
         "one-jetstream" => {
             let fault = value("--fault").ok().map(|name| name.parse()).transpose()?;
             return tell_parent(run_jetstream(first, steps, fault));
+        }
+        "one-removals" => {
+            let fault = value("--fault").ok().map(|name| name.parse()).transpose()?;
+            return tell_parent(run_removals(first, steps, fault));
         }
         "one-tables" => {
             let fault = value("--fault").ok().map(|name| name.parse()).transpose()?;

@@ -27,6 +27,7 @@ pub(super) mod producers;
 mod queues;
 mod racks;
 mod readers;
+pub(super) mod removals;
 mod replicas;
 mod schemas;
 pub(super) mod tables;

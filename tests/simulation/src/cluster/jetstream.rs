@@ -1,17 +1,25 @@
 //! JetStream's clients, their connections, and the faults that can be planted to test the rules about them.
 
+mod caller;
 mod fault;
 mod program;
 mod request;
 mod wire;
 
+pub(super) use caller::Caller;
+pub use caller::RemovalFault;
 pub use fault::JetStreamFault;
 pub(super) use program::{Program, Role, Turn};
 pub(super) use request::Request;
 pub(super) use wire::Wire;
 
-/// The only stream. Its subjects are like `orders.eu.2`.
+/// The only stream of the world `jetstream`. Its subjects are like `orders.eu.2`.
 pub(super) const STREAM: &str = "ORDERS";
+
+/// Whether JetStream's API creates this stream, in any world.
+pub(super) fn is_jetstream_stream(name: &str) -> bool {
+    name == STREAM || super::checkers::removals::Stream::named(name).is_some()
+}
 
 /// A durable consumer with explicit acks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -6,10 +6,10 @@ use parking_lot::Mutex;
 
 use super::fault::ClusterFault;
 use super::federation::Federation;
-use super::jetstream::JetStreamFault;
+use super::jetstream::{JetStreamFault, RemovalFault};
 use super::mqtt::MqttFault;
 use super::tables::TableFault;
-use super::world::{JetStreamWorld, MqttWorld, TablesWorld, World};
+use super::world::{JetStreamWorld, MqttWorld, RemovalsWorld, TablesWorld, World};
 use crate::run::{Failure, WorldKind};
 use crate::summary::Summary;
 use crate::trace::Trace;
@@ -60,6 +60,14 @@ pub fn run_mqtt(seed: u64, steps: u64, fault: Option<MqttFault>) -> Result<Summa
 /// See [`run_cluster`].
 pub fn run_jetstream(seed: u64, steps: u64, fault: Option<JetStreamFault>) -> Result<Summary, Failure> {
     run(JetStreamWorld::new(seed).with_fault(fault), WorldKind::JetStream, seed, steps)
+}
+
+/// The same for a cluster with JetStream streams that remove single messages.
+///
+/// # Errors
+/// See [`run_cluster`].
+pub fn run_removals(seed: u64, steps: u64, fault: Option<RemovalFault>) -> Result<Summary, Failure> {
+    run(RemovalsWorld::new(seed).with_fault(fault), WorldKind::Removals, seed, steps)
 }
 
 /// The same for a cluster that keeps an Iceberg table.

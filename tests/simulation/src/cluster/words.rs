@@ -72,7 +72,8 @@ pub(super) fn is_output(name: &str) -> bool {
 pub(super) fn is_reserved(name: &str) -> bool {
     name.starts_with("__")
         || is_output(name)
-        || [DEAD_LETTERS, CHECKED, DELETIONS, LAST_COPY, jetstream::STREAM, super::tables::STREAM].contains(&name)
+        || [DEAD_LETTERS, CHECKED, DELETIONS, LAST_COPY, super::tables::STREAM].contains(&name)
+        || jetstream::is_jetstream_stream(name)
         || is_mqtt_stream(name)
 }
 

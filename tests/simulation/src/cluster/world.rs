@@ -37,6 +37,7 @@ mod queueing;
 mod readers;
 mod reading;
 mod registering;
+mod removals;
 mod retention;
 mod rules;
 mod tables;
@@ -80,6 +81,8 @@ use producers::Producers;
 use queueing::Queueing;
 use reading::Question;
 use registering::Registering;
+pub(super) use removals::RemovalsWorld;
+use removals::Removing;
 use rules::Rules;
 pub(super) use tables::TablesWorld;
 use transacting::Transacting;
@@ -154,6 +157,7 @@ pub(super) struct World {
     members: Members,
     fleet: Fleet,
     applications: Applications,
+    removing: Removing,
     producers: Producers,
     queueing: Queueing,
     registering: Registering,
@@ -233,6 +237,7 @@ impl Simulated for World {
             members: Members::of_seed(seed),
             fleet: Fleet::default(),
             applications: Applications::default(),
+            removing: Removing::default(),
             producers: Producers::default(),
             queueing: Queueing::of_seed(seed),
             registering: Registering::of_seed(seed),
@@ -355,6 +360,7 @@ impl World {
         self.let_queue_work()?;
         self.let_devices_work()?;
         self.let_programs_work()?;
+        self.let_callers_work()?;
         self.let_deleter_work()?;
         self.use_registry()?;
         if self.steps > 0 && self.dice.percent(1) {
@@ -476,6 +482,7 @@ impl World {
         self.producers.on_ended(number);
         self.fleet.on_ended(number);
         self.applications.on_ended(number);
+        self.removing.on_ended(number);
         self.network.drop_to(number, self.servers.keys().copied());
         self.rules.watermarks.forget(number);
         self.rules.agreed.forget(number);

@@ -7,7 +7,7 @@ mod messages;
 mod ordered_consumers;
 mod removals;
 
-pub(in crate::cluster) use counts::check_rebuilt;
+pub(in crate::cluster) use counts::{bytes_in_nats_server, check_rebuilt};
 pub(in crate::cluster) use history::{Content, Delivery, Description, Get, History, Message, Reading, StreamState};
 pub(in crate::cluster) use removals::Removed;
 

@@ -151,7 +151,7 @@ fn stored_content(message: &Value) -> Content {
     Content { subject, headers: decoded("hdrs"), payload: decoded("data") }
 }
 
-fn state_of(state: &Value) -> StreamState {
+pub(super) fn state_of(state: &Value) -> StreamState {
     let number = |field: &str| state[field].as_u64().unwrap_or(0);
     let subjects = state["subjects"].as_object().into_iter().flatten();
     StreamState {

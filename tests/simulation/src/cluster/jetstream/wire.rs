@@ -67,6 +67,12 @@ impl Wire {
         self.unwritten.extend(format!("SUB {subject} {id}\r\n").bytes());
     }
 
+    /// Subscribes for one message.
+    pub(super) fn subscribe_once(&mut self, subject: &str, id: &str) {
+        self.subscribe(subject, id);
+        self.unwritten.extend(format!("UNSUB {id} 1\r\n").bytes());
+    }
+
     pub(super) fn publish(&mut self, mut content: Content, reply: Option<&str>) {
         let is_dropped = match self.fault {
             Some(JetStreamFault::FalseConfirmation) => content.payload == "+ACK",

@@ -154,11 +154,12 @@ impl World {
         self.applies_to(excuse, &[STREAM])
     }
 
-    fn applies_to(&self, excuse: Excuse, streams: &[&str]) -> bool {
+    pub(super) fn applies_to(&self, excuse: Excuse, streams: &[&str]) -> bool {
         let is_of_them = |partition: &PartitionKey| streams.contains(&self.stream_of(*partition));
         match excuse {
             Excuse::GivenUp => self.given_up.iter().any(is_of_them),
             Excuse::Rot => self.transacting.rotted.iter().any(|(_, partition)| is_of_them(partition)),
+            Excuse::Unseen => self.unseen.iter().any(is_of_them),
             Excuse::WrongClock => self.clocks.were_far_off(),
             _ => false,
         }

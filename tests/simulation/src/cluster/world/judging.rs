@@ -7,7 +7,7 @@ use liftbridge_types::{LeaderEpoch, Offset};
 
 use super::World;
 use super::clocks::AGE_MAX;
-use crate::cluster::checkers::{Contents, Offsets, Written, check_vouched, members};
+use crate::cluster::checkers::{Contents, Offsets, Written, check_vouched, members, removals};
 use crate::cluster::mqtt::is_mqtt_stream;
 use crate::cluster::process::Process;
 use crate::cluster::replica::{Replica, is_irreconcilable};
@@ -159,6 +159,9 @@ impl World {
                 Some(DELETIONS) => self.rules.deleted_keys.on_committed(&seen, self.now),
                 Some(DEAD_LETTERS) => self.on_letter_stored(&seen)?,
                 Some(jetstream::STREAM) => self.on_jetstream_stored(&seen)?,
+                Some(name) if let Some(stream) = removals::Stream::named(name) => {
+                    self.on_removing_stream_stored(stream, &seen)?;
+                }
                 Some(name) if is_mqtt_stream(name) => self.on_mqtt_stored(partition, &seen)?,
                 Some(name) if is_output(name) => self.on_output_stored(partition, &seen)?,
                 Some(tables::STREAM) => {

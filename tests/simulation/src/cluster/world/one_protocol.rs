@@ -88,6 +88,14 @@ impl World {
         self.keep_running()
     }
 
+    pub(super) fn pass_time(&mut self, time: Duration) -> Verdict {
+        let end = self.now + time;
+        while self.now < end {
+            self.calm_beat()?;
+        }
+        Ok(())
+    }
+
     /// It grows when a fault that was planned earlier strikes after all.
     pub(super) fn upheaval_count(&self) -> u64 {
         self.lives + self.rules.leaders.count() as u64 + self.offline_count

@@ -116,6 +116,9 @@ impl World {
         if self.applications.is_on() && self.dice.percent(50) {
             return StreamName::new(jetstream::STREAM).expect("a legal name");
         }
+        if self.removing.is_on() && self.dice.percent(70) {
+            return self.some_removing_stream();
+        }
         if self.servers[&1].settings.has_tables && self.dice.percent(50) {
             return StreamName::new(crate::cluster::tables::STREAM).expect("a legal name");
         }

@@ -7,6 +7,7 @@ use liftbridge_queues::Verdict as Outcome;
 use liftbridge_types::QueueOrder;
 
 use super::World;
+use crate::cluster::checkers::removals::CONSUMERS;
 use crate::cluster::checkers::{DeliveredMessage, Exchange, Handle, Position, RETRY, Verdict};
 use crate::cluster::excuse::Excuse;
 use crate::cluster::jetstream::Durable;
@@ -175,7 +176,8 @@ impl World {
         // The dead letter stream has the state of the replays.
         let has_state = |key: &PartitionKey| [OUTPUT, DEAD_LETTERS].contains(&self.stream_of(*key));
         let partitions = self.rules.leaders.partitions().into_iter().filter(has_state).count()
-            + if self.applications.is_on() { Durable::ALL.len() } else { 0 };
+            + if self.applications.is_on() { Durable::ALL.len() } else { 0 }
+            + if self.removing.is_on() { CONSUMERS.len() } else { 0 };
         // A head, and pages on both sides of a border.
         match self.queueing.keys.len() {
             count if count > 3 * partitions => Err(format!("`{QUEUES}` has {count} keys for {partitions} partitions")),

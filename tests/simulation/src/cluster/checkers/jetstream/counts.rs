@@ -37,7 +37,7 @@ pub(super) fn check_states(history: &History) -> Verdict {
     Ok(())
 }
 
-fn bytes_in_nats_server(Content { subject, headers, payload }: &Content) -> u64 {
+pub(in crate::cluster) fn bytes_in_nats_server(Content { subject, headers, payload }: &Content) -> u64 {
     let header_bytes = if headers.is_empty() { 0 } else { 4 + headers.len() };
     (30 + subject.len() + header_bytes + payload.len()) as u64
 }

@@ -8,7 +8,7 @@ use super::World;
 use crate::cluster::checkers::Verdict;
 use crate::cluster::checkers::jetstream::{StreamState, check_rebuilt};
 use crate::cluster::excuse::Excuse;
-use crate::cluster::jetstream::{JetStreamFault, Program, Request, Role, STREAM};
+use crate::cluster::jetstream::{JetStreamFault, Program, Request, Role, is_jetstream_stream};
 use crate::cluster::world::one_protocol::SETTLING_MAX;
 
 /// A new leader lets the clients of its predecessor keep their messages for 10 seconds.
@@ -52,14 +52,6 @@ impl World {
         }
     }
 
-    fn pass_time(&mut self, time: Duration) -> Verdict {
-        let end = self.now + time;
-        while self.now < end {
-            self.calm_beat()?;
-        }
-        Ok(())
-    }
-
     fn publish_calmly(&mut self) -> Verdict {
         // Messages that wait from before would come between the new ones.
         self.pass_time(if self.steps == 0 { Duration::ZERO } else { REDELIVERY_MAX })?;
@@ -80,17 +72,19 @@ impl World {
         Ok(())
     }
 
-    fn kill_with_or_without_index_file(&mut self, number: u64) {
+    pub(in crate::cluster::world) fn kill_with_or_without_index_files(&mut self, number: u64) {
         let server = &self.servers[&number];
-        let mut replicas = server.process.iter().flat_map(|process| process.replicas());
-        let replica = replicas.find(|(key, replica)| self.stream_of(**key) == STREAM && !replica.probe.is_released());
-        let storage = replica.map(|(_, replica)| server.power.volume.directory(&replica.probe.directory()));
+        let replicas = server.process.iter().flat_map(|process| process.replicas());
+        let indexed =
+            replicas.filter(|(key, it)| is_jetstream_stream(self.stream_of(**key)) && !it.probe.is_released());
+        let storages = Vec::from_iter(indexed.map(|(_, it)| server.power.volume.directory(&it.probe.directory())));
         self.end(number);
-        let Some(storage) = storage else { return };
-        if storage.open(INDEX_FILE).is_err() || self.dice.percent(40) && storage.remove(INDEX_FILE).is_ok() {
-            self.count("JetStream starts without a file of the index");
-        } else {
-            self.count("JetStream starts with a file of the index");
+        for storage in storages {
+            if storage.open(INDEX_FILE).is_err() || self.dice.percent(40) && storage.remove(INDEX_FILE).is_ok() {
+                self.count("JetStream starts without a file of the index");
+            } else {
+                self.count("JetStream starts with a file of the index");
+            }
         }
     }
 
@@ -104,7 +98,7 @@ impl World {
             self.insist_on(&Request::Purge { sequence: self.applications.history.acked_sequence })?;
         }
         self.applications.history.restarted_at = Some(self.now);
-        self.numbers(|_| true).into_iter().for_each(|number| self.kill_with_or_without_index_file(number));
+        self.numbers(|_| true).into_iter().for_each(|number| self.kill_with_or_without_index_files(number));
         self.become_well()?;
         if let Some((running, rebuilt)) = running.zip(self.describe_jetstream()?) {
             self.count("JetStream indexes rebuilt");

@@ -7,7 +7,7 @@ pytest.register_assert_rewrite("server", "jetstream_server", "bare_client")
 from bare_client import BareClient
 from jetstream_server import JetStreamServer
 
-pytest_plugins = ["server_fixtures", "started_servers", "peers"]
+pytest_plugins = ["server_fixtures", "started_servers", "peers", "orders_stream"]
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 
 import pytest
-from server import run, wait_until
+from server import DEADLINE, run, wait_until
 
 HERE = Path(__file__).parent
 SECONDS_BETWEEN_KILLS = 5
@@ -60,8 +60,9 @@ def confirm(client, message, ack="+ACK"):
     assert client.request(message.reply, ack).status == ""
 
 
-def leader_of(cluster, client):
-    return cluster.servers[wait_until(lambda: call(client, "STREAM.INFO.ORDERS")["cluster"].get("leader"), "a leader")]
+def leader_of(cluster, client, stream="ORDERS"):
+    name = wait_until(lambda: call(client, f"STREAM.INFO.{stream}")["cluster"].get("leader"), "a leader")
+    return cluster.servers[name]
 
 
 def stop_leader(cluster, clients):
@@ -274,6 +275,33 @@ def commands(tmp_path):
     }
 
 
+def kill_in_turns(cluster, connect, count, stream):
+    """Kills a server and starts it again, and yields after each start."""
+    in_turn = itertools.cycle(cluster)
+    for turn in range(count):
+        # Every other kill hits the leader, which stays away long enough for another server to take over.
+        server, absence = (leader_of(cluster, connect(cluster.a.nats), stream), 3) if turn % 2 else (next(in_turn), 0)
+        next_kill = time.monotonic() + SECONDS_BETWEEN_KILLS
+        server.kill()
+        time.sleep(absence)
+        server.start()
+        yield
+        time.sleep(max(next_kill - time.monotonic(), 0))
+
+
+def test_increments_of_a_key_are_linearizable_through_kills(cluster, connect, cleanup, tmp_path, full, record_property):
+    kills = 24 if full else 6
+    run("go", "build", "-o", tmp_path / "counter", "./counter", cwd=HERE / "go")
+    program = Program("counter", [tmp_path / "counter", *(server.nats_url for server in cluster)], tmp_path)
+    cleanup.callback(program.close)
+    program.wait_for_more("incremented", 0)
+    for _ in kill_in_turns(cluster, connect, kills, "KV_counter"):
+        program.wait_for_more("incremented", len(program.ids("incremented")))
+    program.process.stdin.close()
+    assert program.process.wait(DEADLINE) == 0
+    record_property(f"history across {kills} kills", program.output.read_text().splitlines()[-1])
+
+
 def test_programs_miss_nothing_through_kills(commands, cluster, connect, cleanup, tmp_path, full, record_property):
     kills = 12 if full else 4
     create_stream(connect(cluster.a.nats), replicas=3)
@@ -285,17 +313,9 @@ def test_programs_miss_nothing_through_kills(commands, cluster, connect, cleanup
     for program, event in itertools.product(programs, ["pull-confirmed", "push-confirmed", "ordered"]):
         program.wait_for_more(event, 0)
 
-    in_turn = itertools.cycle(cluster)
-    for turn in range(kills):
-        # Every other kill hits the leader, which stays away long enough for another server to take over.
-        server, absence = (leader_of(cluster, connect(cluster.a.nats)), 3) if turn % 2 else (next(in_turn), 0)
-        next_kill = time.monotonic() + SECONDS_BETWEEN_KILLS
-        server.kill()
-        time.sleep(absence)
-        server.start()
+    for _ in kill_in_turns(cluster, connect, kills, "ORDERS"):
         for program, count in [(program, len(program.ids("stored"))) for program in programs]:
             program.wait_for_more("stored", count)
-        time.sleep(max(next_kill - time.monotonic(), 0))
     for program in programs:
         program.process.stdin.close()
     wait_until(lambda: all(program.ids("finished") for program in programs), "the last publishes")

@@ -488,3 +488,11 @@ def test_a_new_deliver_subject_gets_the_messages_in_flight_after_their_ack_wait(
     assert_passed(1, start)
     assert again == 1
     assert deliveries > 1
+
+
+def test_a_queue_group_looks_on_at_a_consumer_without_a_deliver_group(server, orders_at):
+    orders = orders_at(server).create()
+    subscriptions = [orders.client.subscribe("out"), orders.client.subscribe("out", "group")]
+    orders.add_consumer(deliver_subject="out")
+    orders.publish()
+    assert [orders.client.next(subscription).payload for subscription in subscriptions] == [b"order"] * 2

@@ -15,8 +15,10 @@ from peers import ROOT
 from server import DEADLINE, run, wait_until
 
 GUIDE = "coming-from-jetstream.md"
-FIRST, PROTOCOLS, DEAD_LETTERS, RIGHTS, COPY = SECTIONS = [
+FIRST, STORES, JOBS, PROTOCOLS, DEAD_LETTERS, RIGHTS, COPY = SECTIONS = [
     "Coming from JetStream",
+    "Keep values and files",
+    "Remove finished jobs",
     "Use a stream through other protocols",
     "Give a consumer dead letters",
     "Give users their rights",
@@ -99,6 +101,30 @@ def test_the_first_message_is_read_through_all_protocols(terminal):
     terminal.run("nats stream edit ORDERS --subjects 'orders.>,parcels.>' --max-msgs 1 --force")
     terminal.run("liftbridge-admin publish ORDERS --key parcels.us 9")
     wait_until(lambda: terminal.server.values("ORDERS") == ["9"], "the limit")
+
+
+def test_a_bucket_keeps_values_and_a_store_keeps_files(terminal, tmp_path):
+    _, _, value, _, _ = terminal.run_section(STORES)
+    assert value.strip() == "blue"
+    for command in ["create SETTINGS size 9", "update SETTINGS size 10 2", "del SETTINGS colour --force"]:
+        terminal.run(f"nats kv {command}")
+    assert terminal.try_run("nats kv create SETTINGS size 11").returncode != 0
+    assert terminal.run("nats kv ls SETTINGS").split() == ["size"]
+    assert terminal.run("nats kv history SETTINGS size").count("PUT") == 2
+    for command in ["revert SETTINGS size 2 --force", "edit SETTINGS --history 1", "compact SETTINGS --force"]:
+        terminal.run(f"nats kv {command}")
+    assert terminal.run("nats kv get SETTINGS size --raw").strip() == "9"
+    terminal.run(f"nats object get FILES README.md --output {tmp_path / 'copy'} --no-progress")
+    assert (tmp_path / "copy").read_bytes() == (ROOT / "README.md").read_bytes()
+    assert "README.md" in terminal.run("nats object ls FILES")
+    terminal.run("nats object del FILES README.md --force")
+    assert "README.md" not in terminal.run("nats object ls FILES")
+
+
+def test_a_finished_job_is_removed(terminal, server):
+    *_, delivered = terminal.run_section(JOBS)
+    assert '{"to":"ada"}' in delivered
+    wait_until(lambda: not server.values("JOBS"), "the removal")
 
 
 def test_a_consumer_gets_dead_letters(terminal, server, connect):

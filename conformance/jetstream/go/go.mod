@@ -2,7 +2,10 @@ module conformance-jetstream
 
 go 1.27.0
 
-require github.com/nats-io/nats.go v1.56.0
+require (
+	github.com/anishathalye/porcupine v1.3.1
+	github.com/nats-io/nats.go v1.56.0
+)
 
 require (
 	github.com/klauspost/compress v1.20.0 // indirect

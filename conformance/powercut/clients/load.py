@@ -11,6 +11,7 @@ from waiting import wait_at_most
 
 from . import reading
 from .base import Client, Context, Patience
+from .bucket import BucketUser
 from .cursors import CursorSetter
 from .kafka_groups import GroupCommitter
 from .kafka_messages import Follower, IdempotentProducer
@@ -31,6 +32,7 @@ CLIENTS: dict[str, type[Client]] = {
     "grpc": GrpcPublisher,
     "mqtt": MqttPublisher,
     "nats": NatsPublisher,
+    "bucket": BucketUser,
     "queue": QueueUser,
     "cursors": CursorSetter,
     "recreator": Recreator,

@@ -166,7 +166,10 @@ impl World {
 
     /// Whether an excuse concerns these streams, or the states of their consumers.
     fn applies_to_removals(&self, excuse: Excuse) -> bool {
-        self.applies_to(excuse, &[Stream::Store.name(), Stream::Jobs.name(), Stream::Events.name(), QUEUES])
+        // As for the ages of other messages, a time to live can be checked only in a world with close clocks.
+        let has_loose_clocks = self.clocks.closeness() == 1;
+        excuse == Excuse::WrongClock && has_loose_clocks
+            || self.applies_to(excuse, &[Stream::Store.name(), Stream::Jobs.name(), Stream::Events.name(), QUEUES])
     }
 
     fn judge_removals(&self) -> Findings {

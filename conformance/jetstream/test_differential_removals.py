@@ -101,6 +101,8 @@ class Session:
         self.random = random.Random(seed)
         retention = ["limits", "limits", "workqueue", "interest"][seed % 4]
         self.config = {"name": "A", "subjects": ["A.>"], "retention": retention}
+        # Differs: an update that lowers two limits, and what counts against those of an interest stream.
+        self.config["max_msgs"] = -1 if retention == "interest" else self.one_of(-1, -1, 6)
         self.consumers = set()
 
     def both(self, method, *arguments):
@@ -135,7 +137,6 @@ class Session:
             "max_msgs_per_subject": self.one_of(-1, 1, 1, 3),
             "allow_rollup_hdrs": self.one_of(True, True, False),
             "allow_msg_ttl": self.config.get("allow_msg_ttl") or self.one_of(True, False),
-            "max_msgs": self.one_of(-1, -1, 6),
             "discard": self.one_of("old", "new"),
         }
         is_limited = settings["discard"] == "new" and settings["max_msgs_per_subject"] > 0

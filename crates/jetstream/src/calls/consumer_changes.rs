@@ -7,6 +7,7 @@ use liftbridge_auth::Action;
 use liftbridge_boxed::boxed;
 use liftbridge_broker::{Queue, QueuedStream, UseQueue};
 use liftbridge_nats::ApiError;
+use liftbridge_subject_index::SubjectFilter;
 use liftbridge_types::{GroupId, Offset};
 use serde_json::{Value, json};
 
@@ -75,7 +76,14 @@ impl Calling {
         }
         let queues = self.service.consumers.queues_of(&stream.config.name);
         let mut others = queues.iter().filter(|queue| queue.name.as_str() != queue_name);
-        others.try_for_each(|other| config.check_apart_from(&other.settings().subjects))
+        let SubjectFilter(own) = config.filter();
+        if !others.any(|other| other.shares_subjects_with(&own)) {
+            Ok(())
+        } else if own.is_empty() {
+            Err(ApiError::new(400, 10099, "multiple non-filtered consumers not allowed on workqueue stream"))
+        } else {
+            Err(ApiError::new(400, 10100, "filtered consumer not unique on workqueue stream"))
+        }
     }
 
     /// `None` if another client has created it meanwhile.

@@ -275,17 +275,6 @@ impl ConsumerConfig {
         check(400, &rules)
     }
 
-    /// Checks that it can get no message of another consumer of the same work queue, which has these filters.
-    pub(crate) fn check_apart_from(&self, others: &[Subject]) -> Result<(), ApiError> {
-        let SubjectFilter(own) = self.filter();
-        let overlaps = others.is_empty() || own.iter().any(|own| others.iter().any(|other| own.overlaps(other)));
-        let rules = [
-            unless(own.is_empty(), 10099, "multiple non-filtered consumers not allowed on workqueue stream"),
-            unless(overlaps, 10100, "filtered consumer not unique on workqueue stream"),
-        ];
-        check(400, &rules)
-    }
-
     /// Whether it may match a subject that it did not match `before`.
     pub(crate) fn widens_filter_of(&self, before: &Self) -> bool {
         let before = before.filter();

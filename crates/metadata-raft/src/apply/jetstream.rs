@@ -27,11 +27,9 @@ impl ClusterState {
             settings.is_some_and(|settings| settings.retention == RetentionPolicy::WorkQueue)
         };
         let Some(stream) = queue.streams.keys().find(is_work_queue) else { return false };
-        let own = &queue.settings().subjects;
-        let others = self.queues.iter().filter(|it| it.is_jetstream_consumer() && it.streams.contains_key(stream));
-        others.filter(|other| other.name != queue.name).map(|other| &other.settings().subjects).any(|others| {
-            own.is_empty() || others.is_empty() || own.iter().any(|own| others.iter().any(|other| own.overlaps(other)))
-        })
+        let mut consumers =
+            self.queues.iter().filter(|it| it.is_jetstream_consumer() && it.streams.contains_key(stream));
+        consumers.any(|other| other.name != queue.name && other.shares_subjects_with(&queue.settings().subjects))
     }
 
     /// A new stream of the same name must not inherit the consumers of a deleted one.

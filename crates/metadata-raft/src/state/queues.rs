@@ -159,6 +159,12 @@ impl Queue {
         self.settings.api == liftbridge_types::QueueApi::JetStream
     }
 
+    /// Whether some subject matches both its filters and these. Without any filter, all subjects match.
+    pub fn shares_subjects_with(&self, filters: &[liftbridge_types::Subject]) -> bool {
+        let own = &self.settings.subjects;
+        own.is_empty() || filters.is_empty() || own.iter().any(|own| filters.iter().any(|other| own.overlaps(other)))
+    }
+
     /// Whether a Kafka client has made it.
     pub fn has_kafka_defaults(&self) -> bool {
         self.has_kafka_defaults

@@ -1,8 +1,12 @@
 //! The subscribers of all subjects, in a tree of subject tokens. This crate also defines which subjects are legal
 //! and which ones match.
 
+mod recent_subjects;
+
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
+
+pub use recent_subjects::RecentSubjects;
 
 /// The most tokens in a subject of a subscription. The tree is walked by recursion, so its depth needs a limit.
 /// Usual subjects have a handful of tokens.

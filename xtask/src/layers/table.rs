@@ -202,6 +202,7 @@ pub(super) const LAYERS: &[Layer] = &[
             "liftbridge-boxed",
             "liftbridge-mqtt-state",
             "liftbridge-subject-index",
+            "liftbridge-subject-tree",
             "liftbridge-queues",
             "liftbridge-transactions",
             "liftbridge-coordinator",

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use liftbridge_auth::Authorized;
 use liftbridge_partition::{PartitionRoute, PublishError, PublishReply};
+use liftbridge_subject_tree::RecentSubjects;
 use liftbridge_types::{JetStreamSettings, Subject};
 
 use crate::broker::Broker;
@@ -34,7 +35,9 @@ pub struct SubjectPublisher {
 /// The subscribers on subjects that were used lately, as of `version` of the routing table.
 #[derive(Debug, Default)]
 struct Routes {
+    /// Only subjects that were used more than once.
     by_subject: HashMap<Box<str>, Arc<Route>>,
+    recent: RecentSubjects,
     version: u64,
     /// The route of the last message. Most messages have the same subject as the one before.
     latest: Option<Arc<Route>>,
@@ -181,10 +184,12 @@ impl Routes {
             Some(JetStreamTarget { partition, settings })
         });
         let route = Arc::new(Route { subject: literal, fixed_subscribers, jetstream, is_answered: OnceLock::new() });
-        if self.by_subject.len() >= ROUTES_MAX {
-            self.by_subject.clear();
+        if self.recent.is_repeated(subject) {
+            if self.by_subject.len() >= ROUTES_MAX {
+                self.by_subject.clear();
+            }
+            self.by_subject.insert(subject.into(), Arc::clone(&route));
         }
-        self.by_subject.insert(subject.into(), Arc::clone(&route));
         Some(route)
     }
 }

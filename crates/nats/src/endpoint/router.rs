@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use liftbridge_gate::Gate;
-use liftbridge_subject_tree::{ListIndex, SubjectTree, TreeEntry, is_literal};
+use liftbridge_subject_tree::{ListIndex, RecentSubjects, SubjectTree, TreeEntry, is_literal};
 use liftbridge_types::BrokerId;
 use parking_lot::RwLock;
 use tokio::sync::Notify;
@@ -180,7 +180,9 @@ impl Route {
 #[derive(Debug, Default)]
 pub(crate) struct RememberedRoutes {
     version: u64,
+    /// Only of subjects that were used more than once.
     routes: HashMap<Box<str>, Arc<Route>>,
+    recent: RecentSubjects,
     /// The memory of `routes`.
     bytes: usize,
     /// The route that was asked for last. Most publishers ask for the same one again.
@@ -194,13 +196,14 @@ impl RememberedRoutes {
         // Both numbers only grow, so their sum changes whenever one of them does.
         let version = router.version.load(Ordering::Acquire) + router.gate.generation();
         if version != self.version {
-            *self = Self { version, ..Self::default() };
+            *self = Self { version, recent: std::mem::take(&mut self.recent), ..Self::default() };
         }
         if let Some(last) = self.last.as_ref().filter(|last| *last.subject == *subject) {
             return Arc::clone(last);
         }
         let route = match self.routes.get(subject) {
             Some(route) => Arc::clone(route),
+            None if !self.recent.is_repeated(subject) => Arc::new(router.route(subject)),
             None => {
                 let route = Arc::new(router.route(subject));
                 if self.bytes + route.cost_bytes() > REMEMBERED_BYTES_MAX {
@@ -265,7 +268,9 @@ mod tests {
         let most = |subject_bytes: usize| {
             let mut routes = RememberedRoutes::default();
             let remembered = (0..3000).map(|number| {
-                routes.of(&format!("{number:0subject_bytes$}"), &router);
+                for number in [number, number + 1, number] {
+                    routes.of(&format!("{number:0subject_bytes$}"), &router);
+                }
                 routes.routes.len()
             });
             remembered.max().unwrap_or_default()

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// So many requests can have a table's `metadata.json` in memory at once, to find its columns.
+/// The pool adds a reserve of as many again.
 const DESCRIPTIONS_MAX: usize = 4;
 const DESCRIPTIONS: Purpose = Purpose { label: "table_descriptions", refusal: "too many tables are being described" };
 

@@ -101,8 +101,8 @@ class Session:
         self.random = random.Random(seed)
         retention = ["limits", "limits", "workqueue", "interest"][seed % 4]
         self.config = {"name": "A", "subjects": ["A.>"], "retention": retention}
-        # Differs: an update that lowers two limits, and what counts against those of an interest stream.
-        self.config["max_msgs"] = -1 if retention == "interest" else self.one_of(-1, -1, 6)
+        # Differs: an update that lowers two limits.
+        self.config["max_msgs"] = self.one_of(-1, -1, 6)
         self.consumers = set()
 
     def both(self, method, *arguments):

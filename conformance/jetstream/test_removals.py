@@ -195,6 +195,36 @@ def test_an_interest_stream_waits_for_each_consumer(server, orders_at):
     wait_until(lambda: not server.values("ORDERS"), "the removal without the consumer")
 
 
+@pytest.mark.parametrize("limit", [{"max_msgs": 3}, {"max_bytes": 200}, {"max_msgs_per_subject": 3}])
+def test_finished_and_unmatched_messages_push_no_needed_one_over_a_limit(server, orders_at, limit):
+    orders = orders_at(server).create(retention="interest", **limit)
+    orders.add_consumer(filter_subject="orders.eu")
+    orders.publish(body="slow")
+    orders.take(1)
+    for _ in range(10):
+        orders.publish(body="quick")
+        orders.work(1)
+        orders.publish(3, subject="orders.us")
+    wait_until(lambda: server.values("ORDERS") == ["slow"], "the removal of the others")
+    for body in ["new 1", "new 2", "new 3", "new 4"]:
+        orders.publish(body=body)
+    wait_until(lambda: server.values("ORDERS") == ["new 2", "new 3", "new 4"], "the limit")
+
+
+@pytest.mark.parametrize("limit", [{"max_msgs": 2}, {"max_msgs_per_subject": 2, "discard_new_per_subject": True}])
+def test_an_ack_makes_room_in_a_full_work_queue_at_once(server, orders_at, limit):
+    orders = orders_at(server).create(retention="workqueue", discard="new", **limit)
+    orders.add_consumer()
+    orders.publish(2)
+    for turn in range(10):
+        assert orders.try_publish()["error"]["err_code"] == 10077
+        orders.work(2)
+        # Publishes that are sent together keep their order while the first one waits.
+        inboxes = [orders.client.ask("orders.eu", f"{turn}{letter}") for letter in "abc"]
+        assert ["error" in orders.client.next(inbox).json() for inbox in inboxes] == [False, False, True]
+    assert server.values("ORDERS") == ["9a", "9b"]
+
+
 def test_a_dead_letter_of_a_work_queue_can_be_replayed(server, orders_at):
     orders = orders_at(server).create(retention="workqueue")
     orders.add_consumer()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use liftbridge_queues::Head;
 use liftbridge_subject_index::{OffsetSet, SubjectFilter};
-use liftbridge_types::{Offset, StreamId};
+use liftbridge_types::{JetStreamSettings, Offset, StreamId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -30,6 +30,10 @@ pub(crate) struct Sweep {
     pub(crate) end: Offset,
     /// By the ids of their queues.
     pub(crate) consumers: BTreeMap<u64, ConsumerNeeds>,
+    /// Since when the state of some consumer has been unavailable in each sweep.
+    pub(crate) incomplete_since: Option<Instant>,
+    /// The limits that the remaining messages were held to, unless that had to wait.
+    pub(crate) limits: Option<Arc<JetStreamSettings>>,
     pub(crate) began_at: Option<Instant>,
     /// When it has removed messages, if there were any.
     pub(crate) removed_at: Option<Instant>,

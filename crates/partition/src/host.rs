@@ -28,7 +28,7 @@ use crate::replica::{LeaseChange, MetadataRequests, request_queue};
 use crate::server_resources::ServerResources;
 use crate::threads::has_threads;
 use crate::turn::{ActivePartitions, JournalCommit, LogJob, Upkeep, Workers};
-use crate::write::{Admission, Settler, StreamPolicy, SyncJob};
+use crate::write::{Admission, RoomRequests, Settler, StreamPolicy, SyncJob};
 
 /// The journal's ring takes at most the size of the disk, divided by this.
 const RING_DISK_DIVISOR: u64 = 20;
@@ -178,6 +178,11 @@ impl PartitionHost {
     /// more: it would never compact such a file.
     pub fn allow_holes(&self) {
         self.server.punches_holes.store(true, Ordering::Relaxed);
+    }
+
+    /// Where full work queues and interest streams ask for the removal of their finished messages.
+    pub fn room_requests(&self) -> Arc<RoomRequests> {
+        Arc::clone(&self.server.room_requests)
     }
 
     /// The files that replicas have released since the last call.

@@ -25,7 +25,7 @@ use crate::pacing::Pacer;
 use crate::producers::{AgreedProducers, ProducerMemory};
 use crate::read::{ReadBudget, TailBudget};
 use crate::replica::{Lease, MetadataRequest, RequestSender};
-use crate::write::{Admission, Settler};
+use crate::write::{Admission, RoomRequests, Settler};
 
 /// Most reads of segment files at once. More would only queue in the kernel, each with a thread and a buffer.
 pub(crate) const CONCURRENT_READS_MAX: usize = 16;
@@ -116,6 +116,7 @@ pub(crate) struct ServerResources {
     pub(crate) archive: Option<Arc<dyn ArchiveReads>>,
     /// The metadata changes that partitions ask for.
     requests: RequestSender,
+    pub(crate) room_requests: Arc<RoomRequests>,
     pub(crate) file_shortages: FileShortages,
     pub(crate) lease: Lease,
     pub(crate) impairments: RwLock<Impairments>,
@@ -168,6 +169,7 @@ impl ServerResources {
             links: Arc::clone(&config.links),
             archive: config.archive.clone(),
             requests,
+            room_requests: Arc::default(),
             file_shortages: FileShortages::default(),
             lease: Lease::endless(),
             impairments: RwLock::default(),

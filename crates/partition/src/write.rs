@@ -21,6 +21,7 @@ mod settler;
 mod spans;
 mod subject_claims;
 mod syncers;
+mod waiting_for_room;
 
 pub use admission::{Admission, AdmissionPermit, cost_bytes};
 pub(crate) use batch_wait::BatchWait;
@@ -38,3 +39,5 @@ pub use reply_queue::{QueuedOutcome, ReplyQueue};
 pub(crate) use settler::Settler;
 pub(crate) use spans::{BatchSpans, PartitionTracer};
 pub(crate) use syncers::{SyncJob, SyncOutcome, Synced};
+pub use waiting_for_room::RoomRequests;
+pub(crate) use waiting_for_room::WaitingForRoom;

@@ -1,6 +1,6 @@
 mod histories;
 
-use liftbridge_types::{JetStreamSettings, Offset, Subject, Timestamp};
+use liftbridge_types::{DiscardPolicy, JetStreamSettings, Offset, RetentionPolicy, Subject, Timestamp};
 
 use crate::{
     Detail, Erasure, IndexedMessage, NotLoaded, OffsetSet, Removal, SubjectFilter, SubjectIndex, counted_bytes,
@@ -65,6 +65,30 @@ fn a_harmed_summary_is_refused_or_gives_an_index_that_works() {
             }
         }
     }
+}
+
+#[test]
+fn a_work_queue_hides_nothing_by_itself_and_names_the_excess_among_the_counted_messages() {
+    let mut limits = JetStreamSettings::default();
+    limits.retention = RetentionPolicy::WorkQueue;
+    limits.messages_max = Some(6);
+    limits.subject_messages_max = Some(5);
+    let mut index = SubjectIndex::new(Offset::ZERO, Detail::Messages);
+    (0..12).for_each(|offset| index.push(message(offset, if offset < 6 { "a" } else { "b" }), Some(&limits)));
+    assert_eq!(index.enforce(&limits, None), Ok(()));
+    assert_eq!(index.count(), 12);
+
+    let excess = |limits: &JetStreamSettings, end| index.excess(limits, Offset::new(end)).unwrap();
+    assert_eq!(excess(&limits, 5), OffsetSet::default());
+    assert_eq!(excess(&limits, 11), span(0..1).into());
+    assert_eq!(excess(&limits, 12), OffsetSet::from_iter([span(0..1), span(6..7)]));
+    limits.subject_messages_max = None;
+    assert_eq!(excess(&limits, 6), OffsetSet::default());
+    assert_eq!(excess(&limits, 11), span(0..5).into());
+    limits.bytes_max = Some(3 * 32 + 1);
+    assert_eq!(excess(&limits, 11), span(0..8).into());
+    limits.discard = DiscardPolicy::New;
+    assert_eq!(excess(&limits, 11), OffsetSet::default());
 }
 
 #[test]

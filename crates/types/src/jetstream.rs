@@ -189,6 +189,11 @@ impl JetStreamSettings {
         self.subject_messages_max.is_some() || self.takes_rollups
     }
 
+    /// Whether a message goes when its consumers have finished it, as in a work queue or an interest stream.
+    pub fn removes_finished(&self) -> bool {
+        self.retention != RetentionPolicy::Limits
+    }
+
     /// Whether the stream takes a message on this subject.
     pub fn takes(&self, subject: &str) -> bool {
         self.subjects.iter().any(|own| own.matches(subject))

@@ -2,18 +2,20 @@
 //! that expire or are finished, and frees their disk space. A server without such a stream has no timer for this.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future};
 use liftbridge_metadata_raft::{LogIndex, Stream};
 use liftbridge_partition::Partition;
 use liftbridge_subject_index::{Erasure, OffsetSet, SubjectIndex};
-use liftbridge_types::{PartitionId, RetentionPolicy, StreamId};
+use liftbridge_types::{PartitionId, StreamId};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::JetStreamUnavailable;
+use super::retention::make_room;
 use crate::broker::Broker;
 use crate::node::Node;
 
@@ -66,7 +68,11 @@ struct StreamUpkeep {
 }
 
 /// Runs until the node is gone.
-pub(crate) async fn keep_indexes(node: Weak<Node>) {
+pub(crate) async fn look_after_streams(node: Weak<Node>) {
+    future::select(pin!(keep_indexes(&node)), pin!(make_room(&node))).await;
+}
+
+async fn keep_indexes(node: &Weak<Node>) {
     let Some(progress) = node.upgrade().map(|node| node.member.agreement.progress().clone()) else { return };
     let mut seen = LogIndex::default();
     let mut streams = BTreeMap::<StreamId, StreamUpkeep>::new();
@@ -76,7 +82,7 @@ pub(crate) async fn keep_indexes(node: Weak<Node>) {
         if streams.is_empty() && progress.beyond(seen).await.is_none() {
             return;
         }
-        let Some(broker) = Node::after(&node, INTERVAL).await.map(Broker::of) else { return };
+        let Some(broker) = Node::after(node, INTERVAL).await.map(Broker::of) else { return };
         let index = broker.jetstream().metadata_index();
         if std::mem::replace(&mut seen, index) != index {
             let mut known = |stream: &Arc<Stream>| StreamUpkeep {
@@ -139,7 +145,7 @@ impl StreamUpkeep {
         let removals = Removals {
             of_replaced: totals.unrecorded >= record_bytes_min,
             of_expired: has_expired,
-            of_finished: replica.jetstream_settings().is_some_and(|it| it.retention != RetentionPolicy::Limits),
+            of_finished: replica.jetstream_settings().is_some_and(|it| it.removes_finished()),
         };
         if removals != Removals::default()
             && !self.has_inflow

@@ -236,7 +236,7 @@ impl Start {
         tokio::spawn(crate::transactions::watch_transactions(Arc::downgrade(&node)));
         tokio::spawn(crate::queues::maintain_stores(Arc::downgrade(&node)));
         tokio::spawn(crate::mqtt::maintain_sessions(Arc::downgrade(&node)));
-        tokio::spawn(crate::jetstream::keep_indexes(Arc::downgrade(&node)));
+        tokio::spawn(crate::jetstream::look_after_streams(Arc::downgrade(&node)));
         tokio::spawn(crate::schemas::follow_schemas(Arc::downgrade(&node)));
         tokio::spawn(crate::own_streams::reclaim_internal_streams(Arc::downgrade(&node)));
         tokio::spawn(crate::follow::watch_network(Arc::downgrade(&node), config.cluster.session_timeout()));

@@ -424,7 +424,8 @@ pub(crate) fn limits_as_bytes(settings: &JetStreamSettings) -> Vec<u8> {
     let age = settings.age_max.map(|age| u64::try_from(age.as_nanos()).unwrap_or(u64::MAX));
     let limits = [settings.messages_max, settings.bytes_max, age, settings.subject_messages_max];
     let mut bytes = limits.map(|limit| limit.unwrap_or(0).to_le_bytes()).concat();
-    bytes.extend([settings.discard == DiscardPolicy::New, settings.takes_rollups].map(u8::from));
+    bytes.push(u8::from(settings.discard == DiscardPolicy::New) | u8::from(settings.removes_finished()) << 1);
+    bytes.push(settings.takes_rollups.into());
     bytes
 }
 

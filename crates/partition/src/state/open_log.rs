@@ -15,7 +15,7 @@ use crate::read::TailShare;
 use crate::state::failure::LogFailed;
 use crate::state::index_file::IndexFile;
 use crate::state::log_producers::LogProducers;
-use crate::write::{BatchSpans, BatchWait, CommitTimes, PendingReplies};
+use crate::write::{BatchSpans, BatchWait, CommitTimes, PendingReplies, WaitingForRoom};
 
 /// A sync that runs outside of the turns.
 #[derive(Debug)]
@@ -38,6 +38,7 @@ pub(crate) struct OpenLog {
     /// The followers that have reported an empty log, each with its end.
     pub(crate) empty_followers: Vec<(BrokerId, Offset)>,
     pub(crate) pending: PendingReplies,
+    pub(crate) waiting_for_room: WaitingForRoom,
     /// Which publishers the next turn waits for.
     pub(crate) batch_wait: BatchWait,
     /// When each uncommitted batch was appended.
@@ -88,6 +89,7 @@ impl OpenLog {
             erasing: OffsetSet::default(),
             empty_followers: Vec::new(),
             pending: PendingReplies::default(),
+            waiting_for_room: WaitingForRoom::default(),
             batch_wait: BatchWait::default(),
             commit_times: CommitTimes::default(),
             spans: BatchSpans::default(),

@@ -126,7 +126,9 @@ pub(crate) enum Command {
     Chore(Duty),
     /// Clean the log now, because much of it is removed.
     Clean,
-    /// Nothing. Its completion shows that the earlier publishes are appended or refused.
+    /// Store or refuse the publishes that wait for room.
+    EndWaitForRoom,
+    /// Nothing. Its completion shows that the earlier publishes are appended, refused, or waiting for room.
     Drain,
     /// Remove everything.
     Delete,

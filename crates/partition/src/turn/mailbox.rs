@@ -36,6 +36,7 @@ impl Publishes {
                 | Command::Chore(_)
                 | Command::Clean
                 | Command::Drain
+                | Command::EndWaitForRoom
                 | Command::DiskFull
                 | Command::ShedArchived(_)
                 | Command::DiscardDiverged(_)

@@ -190,6 +190,16 @@ impl<'a> Turn<'a> {
         self.follow_append();
     }
 
+    /// Stores or refuses the publishes that have waited for room.
+    fn store_waiting(&mut self) {
+        let Some(replica) = self.core.state.replica() else { return };
+        let mut waiting = replica.open.waiting_for_room.take();
+        let mut events = waiting.drain(..);
+        if let Some(Event::Publish(first)) = events.next() {
+            self.store(first, &mut events, &mut Buffers::default());
+        }
+    }
+
     /// Does and schedules what new records make necessary.
     pub(crate) fn follow_append(&mut self) {
         if let Some(mut log) = self.maintenance() {
@@ -219,6 +229,7 @@ impl<'a> Turn<'a> {
             Command::Keys { change, reply } => self.answer_keys(change, reply),
             Command::Chore(duty) => self.partition.host.workers.blocking(|| self.on_duty(duty)),
             Command::Clean => self.partition.host.workers.blocking(|| self.clean_now()),
+            Command::EndWaitForRoom => self.store_waiting(),
             Command::Drain => {}
             Command::Delete => self.become_deleted(),
             Command::Shutdown => self.become_stopped(),

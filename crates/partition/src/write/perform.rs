@@ -115,6 +115,9 @@ impl<'a> Cycle<'a> {
         if let Records::Marker(marker) = proposal.records {
             return self.propose_marker(&marker, proposal);
         }
+        if !self.replica.open.waiting_for_room.is_empty() && proposal.claims.subjects.removal_at.is_none() {
+            return self.replica.open.waiting_for_room.push(proposal);
+        }
         let writer = proposal.records.writer();
         if writer == Writer::Client
             && !proposal.claims.is_transactional
@@ -221,7 +224,9 @@ impl<'a> Cycle<'a> {
             // After one giant message, the worker must not keep that much memory for good.
             self.buffers.builder = BatchBuilder::new();
         }
-        self.replica.open.failure.take().map_or(Ok(()), Err)
+        let open = &mut *self.replica.open;
+        open.waiting_for_room.ask(&open.context.server.room_requests, open.context.stream_id);
+        open.failure.take().map_or(Ok(()), Err)
     }
 
     /// Whether these records fit into the batch under construction. Into an empty batch they always do.

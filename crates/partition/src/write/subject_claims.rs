@@ -21,6 +21,8 @@ pub(crate) struct SubjectClaims {
     pub(crate) conditions: Vec<Condition>,
     /// Set instead of those for a removal record, which is right only at this offset.
     pub(crate) removal_at: Option<Offset>,
+    /// Whether the broker has removed the finished messages since these came: see `waiting_for_room`.
+    pub(crate) has_waited: bool,
 }
 
 /// What the limits need to know of a message.
@@ -77,7 +79,8 @@ impl SubjectClaims {
 
     /// The claims of one message. Messages with conditions share no proposal.
     pub(crate) fn of_one(&self, position: u32) -> Self {
-        Self { messages: Vec::from_iter(self.messages.get(position as usize).cloned()), ..Self::default() }
+        let messages = Vec::from_iter(self.messages.get(position as usize).cloned());
+        Self { messages, has_waited: self.has_waited, ..Self::default() }
     }
 }
 

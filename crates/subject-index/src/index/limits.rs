@@ -1,10 +1,49 @@
 //! What the settings of a stream take away: its oldest messages, and those that newer ones of their subject replace.
+//!
+//! In a work queue or an interest stream, finished messages must not count against a limit, and only the leader knows
+//! which those are. So the limits on counts and bytes take nothing here. The leader removes the finished messages, and
+//! then the [excess](SubjectIndex::excess).
+
+use std::ops::Range;
 
 use liftbridge_types::{DiscardPolicy, JetStreamSettings, Offset, Timestamp};
 
 use super::{Detail, IndexedMessage, SubjectIndex};
 use crate::block::NotLoaded;
+use crate::offset_set::OffsetSet;
 use crate::subjects::SubjectId;
+
+/// The most single messages in one excess.
+const EXCESS_AT_ONCE_MAX: usize = 65_536;
+
+/// The limits on all messages of a stream together.
+#[derive(Clone, Copy)]
+struct Capacity {
+    count: u64,
+    bytes: u64,
+}
+
+impl Capacity {
+    const UNLIMITED: Self = Self { count: u64::MAX, bytes: u64::MAX };
+
+    fn of(limits: &JetStreamSettings) -> Self {
+        // A stream that refuses new messages keeps the old ones, also when its limit is lowered.
+        if limits.discard == DiscardPolicy::New {
+            return Self::UNLIMITED;
+        }
+        Self { count: limits.messages_max.unwrap_or(u64::MAX), bytes: limits.bytes_max.unwrap_or(u64::MAX) }
+    }
+
+    /// What is left after these messages. `None` if they do not fit.
+    fn after(self, count: u64, bytes: u64) -> Option<Self> {
+        Some(Self { count: self.count.checked_sub(count)?, bytes: self.bytes.checked_sub(bytes)? })
+    }
+}
+
+/// The limit for each subject, if an index applies it by itself.
+fn own_subject_limit(limits: &JetStreamSettings) -> Option<u64> {
+    limits.subject_messages_max.filter(|_| !limits.removes_finished())
+}
 
 impl SubjectIndex {
     /// The bytes of all messages that the limits of the whole stream have hidden so far.
@@ -36,7 +75,7 @@ impl SubjectIndex {
     /// Call it again after the load.
     pub fn enforce(&mut self, limits: &JetStreamSettings, now: Option<Timestamp>) -> Result<(), NotLoaded> {
         self.settle()?;
-        if let Some(limit) = limits.subject_messages_max.filter(|_| self.detail == Detail::Messages)
+        if let Some(limit) = own_subject_limit(limits).filter(|_| self.detail == Detail::Messages)
             && self.subject_count_bound.is_none_or(|bound| bound > limit)
         {
             let above = self.subjects.iter().filter(|(_, state)| state.count > limit).map(|(id, _)| id);
@@ -50,6 +89,45 @@ impl SubjectIndex {
         Ok(())
     }
 
+    /// The messages that are beyond the limits if only those before `end` count. While there are some beyond the limit
+    /// for each subject, it returns only those, because their removal also makes room in the stream.
+    ///
+    /// # Errors
+    /// Call it again after the load.
+    pub fn excess(&self, limits: &JetStreamSettings, end: Offset) -> Result<OffsetSet, NotLoaded> {
+        let counted = self.start..end.max(self.start);
+        let of_subjects = limits.subject_messages_max.map(|limit| self.excess_of_subjects(limit, &counted));
+        match of_subjects.filter(|excess| !excess.is_empty()) {
+            Some(excess) => Ok(excess),
+            None => Ok((self.start..self.start_within(Capacity::of(limits), &counted)?).into()),
+        }
+    }
+
+    fn excess_of_subjects(&self, limit: u64, counted: &Range<Offset>) -> OffsetSet {
+        let kept_count = usize::try_from(limit).unwrap_or(usize::MAX);
+        let above = self.subjects.iter().filter(|(_, state)| state.count > limit);
+        let excess = above.flat_map(|(_, state)| state.offsets_in(counted).rev().skip(kept_count));
+        excess.take(EXCESS_AT_ONCE_MAX).map(|offset| offset..offset.next()).collect()
+    }
+
+    /// The offset from which the counted messages fit.
+    fn start_within(&self, mut room: Capacity, counted: &Range<Offset>) -> Result<Offset, NotLoaded> {
+        if room.after(self.count, self.bytes).is_some() {
+            return Ok(self.start);
+        }
+        for block in self.blocks_in(counted).rev() {
+            if let Some(rest) = room.after(block.count, block.bytes).filter(|_| block.offsets.end <= counted.end) {
+                room = rest;
+                continue;
+            }
+            for entry in block.entries_in(counted)?.rev() {
+                let Some(rest) = room.after(1, entry.bytes.into()) else { return Ok(entry.offset.next()) };
+                room = rest;
+            }
+        }
+        Ok(self.start)
+    }
+
     /// Takes away what the newest message replaces, in the order of nats-server.
     pub(super) fn replace_by(
         &mut self,
@@ -57,7 +135,7 @@ impl SubjectIndex {
         message: IndexedMessage<'_>,
         limits: Option<&JetStreamSettings>,
     ) {
-        let limit = limits.and_then(|limits| limits.subject_messages_max);
+        let limit = limits.and_then(own_subject_limit);
         self.subject_count_bound = self.subject_count_bound.zip(limit).map(|(bound, limit)| bound.max(limit));
         self.keep_last(subject, limit.unwrap_or(u64::MAX));
         if let Some(limits) = limits {
@@ -81,15 +159,13 @@ impl SubjectIndex {
     }
 
     fn hide_oldest(&mut self, limits: &JetStreamSettings, now: Option<Timestamp>) -> Result<(), NotLoaded> {
-        // A stream that refuses new messages keeps the old ones, also when its limit is lowered.
-        let in_force = |limit: Option<u64>| limit.filter(|_| limits.discard == DiscardPolicy::Old).unwrap_or(u64::MAX);
-        let count_max = in_force(limits.messages_max);
-        let bytes_max = in_force(limits.bytes_max);
+        let capacity = if limits.removes_finished() { Capacity::UNLIMITED } else { Capacity::of(limits) };
         let is_expired = |time| now.zip(limits.age_max).is_some_and(|(now, age)| now.since(time) >= age);
         while let Some(first) = self.blocks.front() {
             let bytes_before = self.bytes;
-            let is_too_large = self.count > count_max || self.bytes > bytes_max;
-            let has_spare_block = self.count - first.count >= count_max || self.bytes - first.bytes >= bytes_max;
+            let is_too_large = capacity.after(self.count, self.bytes).is_none();
+            let has_spare_block =
+                self.count - first.count >= capacity.count || self.bytes - first.bytes >= capacity.bytes;
             if has_spare_block || !is_too_large && is_expired(first.newest_time) {
                 self.remove_first_block();
             } else if is_too_large || is_expired(first.first_time) {

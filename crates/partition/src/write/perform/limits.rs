@@ -19,7 +19,7 @@ use crate::write::subject_claims::{Condition, SizedSubject, SubjectClaims};
 const UNCOMMITTED_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 impl Cycle<'_> {
-    /// Returns the proposal if the stream takes it. Otherwise it is answered.
+    /// Returns the proposal if the stream takes it. Otherwise it is answered, or waits for room.
     pub(super) fn unless_beyond_limits(&mut self, proposal: Proposal) -> Option<Proposal> {
         if proposal.claims.subjects.removal_at.is_some_and(|offset| offset != self.next_offset()) {
             proposal.reply.answer(Err(PublishError::LeadershipMoved));
@@ -31,7 +31,9 @@ impl Cycle<'_> {
         }
         let Err(refusal) = self.check_limits(&proposal.claims.subjects) else { return Some(proposal) };
         let may_take_some = refusal != JetStreamRefusal::IndexNotReady.into() && !proposal.claims.is_atomic;
-        if may_take_some && proposal.records.count() > 1 {
+        if self.may_get_room(&refusal) && !proposal.claims.subjects.has_waited {
+            self.replica.open.waiting_for_room.push(proposal);
+        } else if may_take_some && proposal.records.count() > 1 {
             proposal.split().into_iter().for_each(|single| self.propose(single));
         } else if let PublishError::IncorrectOffset { next, .. } = refusal {
             self.refuse_when_committed(proposal, next, refusal);
@@ -39,6 +41,13 @@ impl Cycle<'_> {
             proposal.reply.answer(Err(refusal));
         }
         None
+    }
+
+    /// Whether finished messages may be the cause of this refusal.
+    fn may_get_room(&self, refusal: &PublishError) -> bool {
+        use JetStreamRefusal::{BytesFull, MessagesFull, SubjectFull};
+        [MessagesFull, BytesFull, SubjectFull].into_iter().any(|full| *refusal == full.into())
+            && self.replica.open.context.indexing.get().is_some_and(|it| it.settings().removes_finished())
     }
 
     /// A wrong expected sequence tells the publisher of the message before `end`. If it heard of that before the

@@ -207,9 +207,17 @@ fn content_of(call: &Call, number: usize) -> Content {
     match call {
         Call::CreateStore { subject_limit } => api("STREAM.CREATE", Stream::Store, store(*subject_limit)),
         Call::SetSubjectLimit(limit) => api("STREAM.UPDATE", Stream::Store, store(Some(*limit))),
-        Call::CreateWithRetention(stream) => {
-            let retention = if *stream == Stream::Jobs { "workqueue" } else { "interest" };
-            api("STREAM.CREATE", *stream, config(*stream, json!({ "retention": retention })))
+        Call::CreateWithRetention { stream, limit } => {
+            let fields = match stream {
+                Stream::Jobs => json!({
+                    "retention": "workqueue",
+                    "discard": "new",
+                    "discard_new_per_subject": limit.is_some(),
+                    "max_msgs_per_subject": limit.unwrap_or(0),
+                }),
+                _ => json!({ "retention": "interest", "max_msgs": limit.unwrap_or(0) }),
+            };
+            api("STREAM.CREATE", *stream, config(*stream, fields))
         }
         Call::CreateConsumer(consumer) => {
             let config = json!({

@@ -78,7 +78,8 @@ impl Simulated for RemovalsWorld {
             StoreKind::LastValueOnly => Some(1),
             StoreKind::ChangingLimit => Some(2),
         };
-        let streams = [Stream::Jobs, Stream::Events].map(Call::CreateWithRetention);
+        let limit = world.dice.percent(50).then(|| 2 + world.dice.index(3));
+        let streams = [Stream::Jobs, Stream::Events].map(|stream| Call::CreateWithRetention { stream, limit });
         let calls = [Call::CreateStore { subject_limit }].into_iter().chain(streams);
         for call in calls.chain(CONSUMERS.map(Call::CreateConsumer)) {
             world.insist_on_call(&call)?;

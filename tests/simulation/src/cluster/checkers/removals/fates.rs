@@ -23,6 +23,8 @@ pub(super) struct Fate<'a> {
     released_from: Duration,
     /// From when a later message may have taken it.
     replaced_from: Duration,
+    /// By when all of its consumers have certainly finished it.
+    finished_by: Duration,
     sightings: Vec<Sighting>,
 }
 
@@ -54,6 +56,10 @@ impl<'a> Fates<'a> {
         let mut fates =
             Vec::from_iter(history.messages(stream).map(|(sequence, number)| by_itself(history, sequence, number)));
         let limits = subject_limits(history, stream);
+        let messages_max = history.operations.iter().find_map(|operation| match operation.call {
+            Call::CreateWithRetention { stream: Stream::Events, limit } if stream == Stream::Events => limit,
+            _ => None,
+        });
         for position in (0..fates.len()).rev() {
             let Some((fate, later)) = fates[position..].split_first_mut() else { continue };
             // Messages are committed in the order of their sequences.
@@ -61,6 +67,9 @@ impl<'a> Fates<'a> {
             let successors = Vec::from_iter(later.iter().filter(|it| it.put.subject == fate.put.subject));
             fate.is_newest = successors.is_empty();
             note_successors(fate, &successors, &limits);
+            if let Some(limit) = messages_max {
+                fate.replaced_from = discarded_from(later, limit);
+            }
         }
         Self(fates)
     }
@@ -90,11 +99,13 @@ fn by_itself(history: &History, sequence: u64, number: usize) -> Fate<'_> {
         _ => false,
     };
     let removals = || history.operations.iter().filter(removes_it);
-    let acked_at = |wanted: Consumer| {
-        let acks_it = |other: &&Operation| matches!(other.call, Call::Ack { consumer, sequence: acked, .. } if consumer == wanted && acked == sequence);
-        history.operations.iter().find(acks_it).map_or(NEVER, |ack| ack.sent_at)
+    let acks_of = |wanted: Consumer| {
+        history.operations.iter().filter(move |other| {
+            matches!(other.call, Call::Ack { consumer, sequence: acked, .. } if consumer == wanted && acked == sequence)
+        })
     };
-    let finished_at = put.consumers().map(acked_at).max();
+    let finished_at = put.consumers().map(|it| acks_of(it).next().map_or(NEVER, |ack| ack.sent_at)).max();
+    let confirmed_at = |consumer| acks_of(consumer).map(Operation::confirmed_at).fold(NEVER, Ord::min);
     let unasked_from = match put.stream {
         Stream::Store if put.kind == PutKind::Expiring => {
             operation.sent_at + TIME_TO_LIVE.saturating_sub(CLOCK_ERROR_MAX)
@@ -112,6 +123,7 @@ fn by_itself(history: &History, sequence: u64, number: usize) -> Fate<'_> {
         stored_by: found_at.fold(operation.confirmed_at(), Ord::min),
         released_from: removals().map(|removal| removal.sent_at).fold(unasked_from, Ord::min),
         replaced_from: NEVER,
+        finished_by: put.consumers().map(confirmed_at).max().unwrap_or(Duration::ZERO),
         sightings,
     }
 }
@@ -131,6 +143,15 @@ fn note_successors(fate: &mut Fate<'_>, successors: &[&Fate<'_>], limits: &[Subj
         let mut staying = successors.iter().filter(|it| highest == 1 || !it.may_go_by_itself_before(NEVER));
         fate.removed_by = fate.removed_by.min(staying.nth(highest - 1).map_or(NEVER, |last| last.stored_by));
     }
+}
+
+/// From when the `later` messages of an interest stream may fill it. Those that were finished by then do not count.
+fn discarded_from(later: &[Fate<'_>], limit: usize) -> Duration {
+    let fills_it = |newest: &Fate<'_>| {
+        let stored = later.iter().take_while(|it| it.sequence <= newest.sequence);
+        stored.filter(|it| it.finished_by > newest.sent_at).nth(limit - 1).is_some()
+    };
+    later.iter().filter(|newest| fills_it(newest)).map(|newest| newest.sent_at).fold(NEVER, Ord::min)
 }
 
 /// A limit for each subject, and the time in which it may have been in force.

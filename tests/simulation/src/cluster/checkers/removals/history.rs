@@ -97,7 +97,11 @@ pub(in crate::cluster) enum Call {
         subject_limit: Option<u64>,
     },
     SetSubjectLimit(u64),
-    CreateWithRetention(Stream),
+    /// At the limit, `JOBS` refuses new messages of a subject, and `EVENTS` discards its oldest messages.
+    CreateWithRetention {
+        stream: Stream,
+        limit: Option<usize>,
+    },
     CreateConsumer(Consumer),
     Put(Put),
     GetLast {

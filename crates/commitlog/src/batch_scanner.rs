@@ -30,6 +30,8 @@ use window::Window;
 
 /// How many bytes are read from the file at once.
 const WINDOW_BYTES: u64 = 1024 * 1024;
+/// A caller that must not wait for the medium has no time to copy and check more than this, either.
+const CACHED_LOAD_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// The most offsets that a segment covers. A new segment begins before the index can no longer address them.
 pub(crate) const OFFSETS_IN_SEGMENT_MAX: u64 = u32::MAX as u64;
@@ -162,6 +164,11 @@ impl<'a> BatchScanner<'a> {
                 self.advance_past(file_position, batch.header());
                 Ok(Some(Scanned::Batch { file_position, batch }))
             }
+            // The search for the end of the damage can take long.
+            Err(error) if matches!(self.reading, Reading::OnlyFromCache) => {
+                self.position = self.limit;
+                Ok(Some(Scanned::Damaged { file_position, resume: None, error }))
+            }
             Err(error) => {
                 let resume = self.find_resume(file_position)?;
                 let (position, expected) = resume.unwrap_or((self.limit, self.expected));
@@ -280,7 +287,8 @@ impl<'a> BatchScanner<'a> {
             Reading::OnlyFromCache => {
                 // The buffer has whole blocks, and the file may end within the last one.
                 let length = buffer.len().min(to_usize(self.limit.saturating_sub(from)));
-                let is_cached = self.file.read_if_cached(&mut buffer[..length], from);
+                let is_cached =
+                    length <= CACHED_LOAD_BYTES_MAX && self.file.read_if_cached(&mut buffer[..length], from);
                 is_cached.then_some(length).ok_or_else(|| std::io::ErrorKind::WouldBlock.into())
             }
         });

@@ -2,7 +2,7 @@
 
 import httpx
 import pytest
-from orders_stream import HOUR, QUEUE, SECOND, mirror, offsets
+from orders_stream import HOUR, QUEUE, SECOND, UNAVAILABLE, mirror, offsets
 from server import PLAIN_HTTP, run, wait_until
 
 CLEANS_OFTEN = {"streams.cleaner.interval": "1s"}
@@ -135,6 +135,7 @@ def test_an_interest_stream_keeps_the_messages_that_come_between_a_switch_and_it
     copy = mirror(us, orders_at, (1, 1, 1))
     us.admin("links", "switch", "ORDERS", "--link", "eu")
     copy.publish()
+    copy.add_consumer("monitor", deliver_policy="new")
     copy.add_consumer()
     assert copy.unfinished() == 2
     copy.work(2)
@@ -195,7 +196,7 @@ def test_an_interest_stream_waits_for_each_consumer(server, orders_at):
     wait_until(lambda: not server.values("ORDERS"), "the removal without the consumer")
 
 
-@pytest.mark.parametrize("limit", [{"max_msgs": 3}, {"max_bytes": 200}, {"max_msgs_per_subject": 3}])
+@pytest.mark.parametrize("limit", [{"max_msgs": 3}, {"max_bytes": 150}, {"max_msgs_per_subject": 3}])
 def test_finished_and_unmatched_messages_push_no_needed_one_over_a_limit(server, orders_at, limit):
     orders = orders_at(server).create(retention="interest", **limit)
     orders.add_consumer(filter_subject="orders.eu")
@@ -223,6 +224,24 @@ def test_an_ack_makes_room_in_a_full_work_queue_at_once(server, orders_at, limit
         inboxes = [orders.client.ask("orders.eu", f"{turn}{letter}") for letter in "abc"]
         assert ["error" in orders.client.next(inbox).json() for inbox in inboxes] == [False, False, True]
     assert server.values("ORDERS") == ["9a", "9b"]
+
+
+def test_unmatched_messages_of_a_burst_take_no_room_from_a_needed_one(server, orders_at):
+    orders = orders_at(server).create(retention="interest", discard="new", max_msgs=3)
+    orders.add_consumer(filter_subject="orders.eu")
+    inboxes = [orders.client.ask(subject, "order") for subject in ["orders.us"] * 3 + ["orders.eu"]]
+    # On a busy machine, a publish may be told to come again.
+    assert orders.client.next(inboxes[-1]).json().get("error", {}).get("err_code") in {None, UNAVAILABLE}
+
+
+def test_a_change_from_interest_to_limits_keeps_the_needed_messages(server, orders_at):
+    orders = orders_at(server).create(retention="interest", max_msgs=3)
+    orders.add_consumer(filter_subject="orders.eu")
+    config = orders.config()
+    orders.publish(body="needed")
+    orders.publish(5, subject="orders.us")
+    orders.call("STREAM.UPDATE.ORDERS", config | {"retention": "limits"})
+    assert server.values("ORDERS") == ["needed"]
 
 
 def test_a_dead_letter_of_a_work_queue_can_be_replayed(server, orders_at):

@@ -29,7 +29,7 @@ use crate::group_state::{GroupReaders, MemberSessions};
 use crate::histories::Histories;
 use crate::housekeeping_state::{CompactedArchives, ServedLinks};
 use crate::jetstream_service::JetStreamService;
-use crate::jetstream_state::Sweeps;
+use crate::jetstream_state::{BackupHold, Sweeps};
 use crate::link_service::LinkService;
 use crate::mqtt_connections::MqttConnections;
 use crate::peers::calls::{AskCommitted, Committed, OldestMessage, OldestTimes, ReadPosition};
@@ -101,6 +101,7 @@ pub(crate) struct Node {
     /// JetStream's API, once it runs.
     pub(crate) jetstream: OnceLock<Weak<dyn JetStreamService>>,
     pub(crate) sweeps: Sweeps,
+    pub(crate) backup_hold: BackupHold,
     pub(crate) access: AccessNotifier,
     pub(crate) late_relay: LateRelay,
     pub(crate) histories: Histories,

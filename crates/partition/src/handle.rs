@@ -249,7 +249,7 @@ impl Partition {
         let is_idle = self.mailbox.lock().is_idle();
         // Read the status last: a turn shows what it has written before it ends.
         let status = self.status();
-        is_idle && status.high_watermark >= status.log_end
+        is_idle && status.high_watermark >= status.log_end && !self.may_wait_for_room()
     }
 
     /// Accepts an event from the other servers, or about them. Never blocks.

@@ -126,5 +126,5 @@ pub use turn::{PeerEvent, hand_over_together};
 pub use write::{
     Admission, AdmissionPermit, BatchOrder, BatchRefusal, CheckedBatch, DelayRules, IfBadDelay, KafkaRefusal,
     MergeTerms, PublishBatch, PublishOutcome, PublishReply, QueuedOutcome, Refusals, RefusedMessage, ReplyQueue,
-    RoomRequests, StreamPolicy, SwitchPhase, Writer, cost_bytes, topic_config,
+    RoomAnswer, RoomRequests, StreamPolicy, SwitchPhase, Writer, cost_bytes, topic_config,
 };

@@ -39,5 +39,5 @@ pub use reply_queue::{QueuedOutcome, ReplyQueue};
 pub(crate) use settler::Settler;
 pub(crate) use spans::{BatchSpans, PartitionTracer};
 pub(crate) use syncers::{SyncJob, SyncOutcome, Synced};
-pub use waiting_for_room::RoomRequests;
 pub(crate) use waiting_for_room::WaitingForRoom;
+pub use waiting_for_room::{RoomAnswer, RoomRequests};

@@ -89,6 +89,11 @@ fn a_work_queue_hides_nothing_by_itself_and_names_the_excess_among_the_counted_m
     assert_eq!(excess(&limits, 11), span(0..8).into());
     limits.discard = DiscardPolicy::New;
     assert_eq!(excess(&limits, 11), OffsetSet::default());
+
+    limits.discard = DiscardPolicy::Old;
+    assert!(!index.is_far_beyond(&limits));
+    index.push(IndexedMessage { bytes: 1 << 28, ..message(12, "a") }, Some(&limits));
+    assert!(index.is_far_beyond(&limits));
 }
 
 #[test]

@@ -77,6 +77,8 @@ pub struct Job<'a> {
     pub retention: RetentionLimits,
     /// Whether the log is compacted.
     pub is_compacted: bool,
+    /// Whether the log has removal records. Compaction drops one as soon as a later one names the same messages.
+    pub has_removal_records: bool,
     /// Whether the archive has to lose the values that compaction has removed here, even if nothing is new.
     pub needs_compacting: bool,
     /// Whether new blocks are encrypted.
@@ -251,6 +253,9 @@ impl Round<'_> {
             let copied = self.copy(job, log, &mut extension, goal, bytes_max).await?;
             if copied == Copied::Dense || !job.is_compacted {
                 let has_more = extension.end() < goal && copied != Copied::Interrupted;
+                if job.has_removal_records && !job.is_compacted && extension.end() >= goal {
+                    self.catch_up(job, log, &mut extension).await?;
+                }
                 let next = extension.finish(&mut self.uploads.packer, job.rewraps).await?;
                 return Ok((ArchivePointer { is_compacted: job.is_compacted, ..next }, has_more));
             }
@@ -278,6 +283,21 @@ impl Round<'_> {
         }
         self.note(job, "the log changed too fast for its upload");
         Ok((before, false))
+    }
+
+    /// Goes on to the end of the log. A removal record that was missing before the goal has its successor there.
+    async fn catch_up(
+        &mut self,
+        job: &Job<'_>,
+        log: &dyn LeaderLog,
+        extension: &mut Extension,
+    ) -> Result<(), ArchiveError> {
+        for _ in 0..CATCH_UPS_MAX {
+            if self.copy(job, log, extension, log.committed().end, u64::MAX).await? != Copied::Sparse {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Adds the log's batches up to `end`, or up to about `bytes_max` bytes.

@@ -194,6 +194,15 @@ impl JetStreamSettings {
         self.retention != RetentionPolicy::Limits
     }
 
+    /// Whether it removes finished messages, but may have some that wait for a consumer of their subject.
+    pub fn keeps_unmatched(&self) -> bool {
+        match self.retention {
+            RetentionPolicy::Limits => false,
+            RetentionPolicy::Interest => self.copied_before.is_some(),
+            RetentionPolicy::WorkQueue => true,
+        }
+    }
+
     /// Whether the stream takes a message on this subject.
     pub fn takes(&self, subject: &str) -> bool {
         self.subjects.iter().any(|own| own.matches(subject))

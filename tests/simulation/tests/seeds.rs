@@ -359,6 +359,7 @@ fn no_seed_with_removals_breaks_a_rule() {
         ("removals: changes of the limit", 3),
         ("removals: descriptions", 150),
         ("removals: acks", 80),
+        ("removals: jobs refused", 5),
         ("removals: watchers", 12),
         ("removals: records", 100),
         ("removals: messages freed on a disk", 300),
@@ -381,6 +382,7 @@ fn each_planted_fault_breaks_its_rule_about_removals() {
         ("ForgetfulRestart", "the rebuilt indexes have"),
         ("EarlyAck", "which is needed"),
         ("DeafWatcher", "never gets sequence"),
+        ("EarlyRefusal", "unfinished jobs"),
     ] {
         let is_caught = |seed| {
             let output = run_one("removals", seed, 0, &["--fault", fault]);

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use liftbridge_commitlog::{LogView, RetentionLimits, SegmentSummary};
-use liftbridge_metadata_raft::{Partition as AgreedPartition, PartitionName, Stream};
+use liftbridge_metadata_raft::{LogIndex, Partition as AgreedPartition, PartitionName, Stream};
 use liftbridge_partition::{LogKey, Partition, ReadFailure, RunState, retention_limits};
 use liftbridge_tiered_storage::{ArchiveError, Job, LeaderLog, LogRead, Round};
 use liftbridge_types::internal_streams::SCHEMAS;
-use liftbridge_types::{ArchivePointer, ObjectId, Offset, StreamSettings};
+use liftbridge_types::{ArchivePointer, JetStreamSettings, ObjectId, Offset, StreamSettings};
 use tokio::time::Instant;
 
 use crate::node::Node;
@@ -25,7 +25,8 @@ const YIELD_TIME_MAX: Duration = Duration::from_secs(10);
 /// What was asked of a round.
 #[derive(Debug, Default)]
 pub(super) struct RoundRequest {
-    pub(super) is_backup: bool,
+    /// Set for a backup: the index at which it was requested.
+    pub(super) backup: Option<LogIndex>,
     pub(super) damaged: BTreeSet<ObjectId>,
 }
 
@@ -54,8 +55,10 @@ pub(super) enum Progress {
 pub(super) fn led_here(node: &Node) -> Vec<Led> {
     let mut streams = node.replicas.streams.all();
     streams.retain(|stream| !Inflow::of(&stream.settings.topic_configs).is_some_and(Inflow::is_mount));
-    // Schemas come last, so that the round has those of all messages that it takes from this server.
-    streams.sort_unstable_by_key(|stream| (stream.name.as_str() == SCHEMAS.name, stream.id));
+    // Work queues come first, because they keep their finished jobs until a backup has them. Schemas come last, so that
+    // the round has those of all messages that it takes from this server.
+    let is_held = |stream: &LocalStream| stream.jetstream.as_ref().is_some_and(|it| it.removes_finished());
+    streams.sort_unstable_by_key(|stream| (!is_held(stream), stream.name.as_str() == SCHEMAS.name, stream.id));
     let yields_until = Instant::now() + YIELD_TIME_MAX;
     let of_stream = |stream: &Arc<LocalStream>| -> Vec<Led> {
         let replicas = stream.partitions.iter().filter_map(|partition| partition.leading_replica());
@@ -92,7 +95,7 @@ impl Led {
     ) -> Result<Progress, ArchiveError> {
         let Some((name, agreed, stream)) = self.agreed(node) else { return Ok(Progress::Done) };
         let (settings, seen) = (self.stream.settings.clone(), self.replica.published_state().seen());
-        let (uploads, archived) = (self.is_uploaded(node) || orders.is_backup, agreed.archived());
+        let (uploads, archived) = (self.is_uploaded(node) || orders.backup.is_some(), agreed.archived());
         if !uploads && archived.is_none() {
             return Ok(Progress::Done);
         }
@@ -119,8 +122,8 @@ impl Led {
         }
         let regular = self.regular_goal(node, &log.as_ref().map(LedLog::segments).unwrap_or_default());
         let is_first_look = self.goal.is_none();
-        let goal = *self.goal.get_or_insert(if orders.is_backup { seen.high_watermark } else { regular });
-        let is_held_back = orders.is_backup && seen.decided.decided_end < goal;
+        let goal = *self.goal.get_or_insert(if orders.backup.is_some() { seen.high_watermark } else { regular });
+        let is_held_back = orders.backup.is_some() && seen.decided.decided_end < goal;
         if is_held_back && is_first_look {
             tracing::info!(stream = %name.stream, partition = %name.partition, offset = %seen.decided.decided_end,
                     "a backup waits for an open transaction: `liftbridge-admin partitions explain` names it");
@@ -143,6 +146,7 @@ impl Led {
             goal: if is_held { Offset::ZERO } else { goal },
             retention: limits_by_confirmed_clock(node, &settings),
             is_compacted: settings.replaces_messages(),
+            has_removal_records: JetStreamSettings::has_removals_in(&settings.topic_configs),
             needs_compacting: settings.compact_enabled && !is_held && node.compacted_archives.holds_back(key, &agreed),
             is_encrypted: settings.encryption,
             rewraps: lack.is_none()
@@ -152,7 +156,13 @@ impl Led {
             now: node.replicas.clock.now(),
         };
         let at_end = if is_held_back { Progress::HeldBack } else { Progress::Done };
-        Ok(if round.add(&job).await? { Progress::Partly } else { at_end })
+        if round.add(&job).await? {
+            return Ok(Progress::Partly);
+        }
+        if let Some(request) = orders.backup {
+            node.backup_hold.note_uploaded(request, self.stream.id);
+        }
+        Ok(at_end)
     }
 
     fn agreed(&self, node: &Node) -> Option<(PartitionName, AgreedPartition, Arc<Stream>)> {

@@ -189,7 +189,7 @@ fn open_request(node: &Node) -> Option<(liftbridge_metadata_raft::LogIndex, Roun
     let archive = state.archive();
     let mut orders = RoundRequest::default();
     let answered = archive.uploaders.get(&node.member.id)?.answer.request;
-    orders.is_backup = archive.backup_requested > answered;
+    orders.backup = archive.backup_open_on(&node.member.id);
     orders.damaged.extend(archive.damaged.iter().filter(|_| archive.mending_requested > answered));
     // The partitions must know the changes before the request.
     let is_open = archive.requested > answered && node.member.agreement.carried_out() >= archive.requested;

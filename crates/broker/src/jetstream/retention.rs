@@ -14,9 +14,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use liftbridge_boxed::boxed;
 use liftbridge_metadata_raft::Queue;
-use liftbridge_partition::{Partition, StartPosition};
+use liftbridge_partition::{Partition, RoomAnswer, StartPosition};
 use liftbridge_subject_index::{Erasure, OffsetSet, Share, SubjectFilter, SubjectIndex};
-use liftbridge_types::{JetStreamSettings, Offset, PartitionId, RetentionPolicy, StreamId};
+use liftbridge_types::{DiscardPolicy, JetStreamSettings, Offset, PartitionId, RetentionPolicy, StreamId};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::{IndexEffort, JetStreamUnavailable};
@@ -28,11 +28,10 @@ use crate::node::Node;
 const RECORD_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// No caller waits longer for the sweeps before its own.
 const QUEUE_TIME_MAX: Duration = Duration::from_secs(4);
-/// A publish that waits for room is refused after this time, before its client gives up.
+/// A request for room fails after this time, so that a publisher has its answer before it gives up.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(2);
-/// While the state of a consumer is unavailable, its finished messages look like needed ones. The limits wait for so
-/// long before they discard by that, because the stream must not grow without a bound.
-const INCOMPLETE_TIME_MAX: Duration = Duration::from_mins(1);
+/// How often a sweep looks whether a backup still holds its stream.
+const BACKUP_LOOK_INTERVAL: Duration = Duration::from_millis(20);
 /// Looking at so many offsets in vain costs less than another search.
 const JOINED_GAP_MAX: u64 = 1024;
 
@@ -49,21 +48,34 @@ enum Pace {
 #[derive(Clone)]
 struct RetentionRule {
     consumers: Arc<[ConsumerNeeds]>,
-    /// A message before this offset stays if no consumer has its subject.
+    /// A message before this offset stays until a consumer has finished it.
+    unclaimed_end: Offset,
+}
+
+/// What keeps the messages of one subject.
+struct SubjectNeeds<'a> {
+    /// The offsets that each of its consumers needs.
+    offsets: Vec<&'a OffsetSet>,
+    /// Its messages before this offset wait for a consumer that is yet to come.
     unclaimed_end: Offset,
 }
 
 impl RetentionRule {
-    /// The offsets that each consumer of this subject needs.
-    fn needs_of(&self, subject: &str) -> Vec<&OffsetSet> {
-        self.consumers.iter().filter(|it| it.filter.matches(subject)).map(|it| &*it.offsets).collect()
+    fn needs_of(&self, subject: &str) -> SubjectNeeds<'_> {
+        let consumers = Vec::from_iter(self.consumers.iter().filter(|it| it.filter.matches(subject)));
+        SubjectNeeds {
+            offsets: consumers.iter().map(|it| &*it.offsets).collect(),
+            unclaimed_end: consumers.iter().map(|it| it.start).fold(self.unclaimed_end, Ord::min),
+        }
     }
+}
 
-    fn removable(&self, needs: &[&OffsetSet], offsets: &Range<Offset>) -> Share {
-        let is_unclaimed = needs.is_empty() && offsets.start < self.unclaimed_end;
-        if is_unclaimed && offsets.end <= self.unclaimed_end || needs.iter().any(|needed| needed.covers(offsets)) {
+impl SubjectNeeds<'_> {
+    fn removable(&self, offsets: &Range<Offset>) -> Share {
+        let is_partly_needed = |needed: &&OffsetSet| needed.among(offsets.clone()).next().is_some();
+        if offsets.end <= self.unclaimed_end || self.offsets.iter().any(|needed| needed.covers(offsets)) {
             Share::None
-        } else if is_unclaimed || needs.iter().any(|needed| needed.among(offsets.clone()).next().is_some()) {
+        } else if offsets.start < self.unclaimed_end || self.offsets.iter().any(is_partly_needed) {
             Share::Some
         } else {
             Share::All
@@ -98,20 +110,30 @@ impl JetStreamCalls<'_> {
             return Ok(false);
         }
         let last_sweep = self.node.sweeps.of(id);
+        let deadline = asked_at + QUEUE_TIME_MAX;
+        let too_late =
+            |_| JetStreamUnavailable::because("it is still removing finished messages, or is being backed up");
         loop {
-            let mut last = timeout_at(asked_at + QUEUE_TIME_MAX, last_sweep.lock())
-                .await
-                .map_err(|_| JetStreamUnavailable::because("it is still removing finished messages"))?;
+            let mut last = timeout_at(deadline, last_sweep.lock()).await.map_err(too_late)?;
             let settings = replica.jetstream_settings().filter(|settings| settings.removes_finished());
             let Some(settings) = settings.filter(|_| last.began_at <= Some(asked_at)) else { return Ok(false) };
-            let due_at = last.removed_at.filter(|_| pace == Pace::Spaced).map(|at| at + RECORD_INTERVAL_MIN);
+            let due_at = if self.is_held_by_backup(id) {
+                Some(Instant::now() + BACKUP_LOOK_INTERVAL)
+            } else {
+                last.removed_at.filter(|_| pace == Pace::Spaced).map(|at| at + RECORD_INTERVAL_MIN)
+            };
             let Some(due_at) = due_at.filter(|at| *at > Instant::now()) else {
                 *last = self.sweep(id, &replica, settings, &last).await?;
                 return Ok(last.removed_at.is_some());
             };
             drop(last);
-            sleep_until(due_at).await;
+            timeout_at(deadline, sleep_until(due_at)).await.map_err(too_late)?;
         }
+    }
+
+    fn is_held_by_backup(self, id: StreamId) -> bool {
+        let backup = self.node.member.metadata.state().archive().backup_open_on(&self.node.member.id);
+        backup.is_some_and(|request| self.node.backup_hold.holds(request, id))
     }
 
     async fn sweep(
@@ -128,18 +150,25 @@ impl JetStreamCalls<'_> {
             let consumers = sweep.consumers.values().cloned().collect();
             let rule = RetentionRule { consumers, unclaimed_end: unclaimed_end(replica, &settings).await? };
             let select = move |index: &SubjectIndex, offsets: &Range<Offset>| {
-                index.select(offsets, |subject| rule.needs_of(subject), |needs, part| rule.removable(needs, part))
+                index.select(offsets, |subject| rule.needs_of(subject), SubjectNeeds::removable)
             };
             has_removed = self.remove_selected(id, None, changed, select).await? > 0;
         }
-        if sweep.incomplete_since.is_none_or(|since| since.elapsed() >= INCOMPLETE_TIME_MAX) {
-            if last.end != sweep.end || last.limits.as_ref() != Some(&settings) {
+        // Otherwise finished messages may look like needed ones, and would push those over a limit.
+        let may_lack_record = replica.is_replicated() && self.has_damage(id).await?;
+        if !may_lack_record && sweep.consumers.values().all(|needs| needs.head.is_some()) {
+            let may_have_grown = last.end != sweep.end && settings.subject_discard == DiscardPolicy::Old;
+            if may_have_grown || last.limits.as_ref() != Some(&settings) {
                 has_removed |= self.remove_excess(id, &settings, sweep.end).await?;
             }
             sweep.limits = Some(settings);
         }
         sweep.removed_at = has_removed.then(Instant::now);
         Ok(sweep)
+    }
+
+    async fn has_damage(self, id: StreamId) -> Result<bool, JetStreamUnavailable> {
+        self.ask_index(id, None, IndexEffort::Small, |index| Ok(index.damaged().next().is_some())).await
     }
 
     /// Holds the messages before `end` to the limits. Later ones may be finished already. Returns whether it has
@@ -151,22 +180,30 @@ impl JetStreamCalls<'_> {
         end: Offset,
     ) -> Result<bool, JetStreamUnavailable> {
         let effort = if limits.subject_messages_max.is_some() { IndexEffort::Large } else { IndexEffort::Small };
-        let mut has_removed = false;
-        // The first round may find only the excess of single subjects. The next sweep finds what two rounds leave.
-        for _ in 0..2 {
+        let mut removed = OffsetSet::default();
+        loop {
             let limits = Arc::clone(limits);
             let excess = self.ask_index(id, None, effort, move |index| index.excess(&limits, end)).await?;
-            if excess.is_empty() {
-                break;
+            // No record names an offset that is damaged.
+            if excess.is_empty() || excess == removed {
+                return Ok(!removed.is_empty());
             }
             self.remove(id, &excess, Erasure::WhenWorthwhile).await?;
-            has_removed = true;
+            removed = excess;
         }
-        Ok(has_removed)
+    }
+
+    /// Sweeps for the publishes that wait for room.
+    async fn make_room(self, id: StreamId, replica: &Arc<Partition>) -> Result<RoomAnswer, JetStreamUnavailable> {
+        replica.until_indexed().await.map_err(JetStreamUnavailable::because)?;
+        self.sweep_in_task(id, Pace::Urgent).await?;
+        let last_sweep = self.node.sweeps.of(id);
+        let last = last_sweep.lock().await;
+        Ok(if last.limits.is_some() { RoomAnswer::SweptUpTo(last.end) } else { RoomAnswer::Failed })
     }
 
     async fn look_at_consumers(self, replica: &Partition, last: &Sweep) -> Result<Sweep, JetStreamUnavailable> {
-        let began_at = Instant::now();
+        let began_at = Some(Instant::now());
         // The end comes before the list of consumers. So a consumer that was created before a message is in that list.
         let seen = replica.published_state().seen();
         let queues = self.broker.queues();
@@ -177,6 +214,7 @@ impl JetStreamCalls<'_> {
             let needs = queues.needs_of_consumer(queue, known).await.unwrap_or_else(|| ConsumerNeeds {
                 version: queue.version,
                 filter: SubjectFilter(queue.settings().subjects.clone()),
+                start: Offset::ZERO,
                 offsets: Arc::new((Offset::ZERO..Offset::MAX).into()),
                 head: None,
             });
@@ -189,38 +227,30 @@ impl JetStreamCalls<'_> {
         if !queues.consumers(&prefix).iter().all(is_listed) {
             return Err(JetStreamUnavailable::because("its consumers are changing"));
         }
-        let is_incomplete = consumers.values().any(|needs| needs.head.is_none());
-        let incomplete_before = last.incomplete_since.filter(|_| last.leadership == seen.leadership);
-        Ok(Sweep {
-            leadership: seen.leadership,
-            end: seen.high_watermark,
-            consumers,
-            incomplete_since: is_incomplete.then(|| incomplete_before.unwrap_or(began_at)),
-            limits: None,
-            began_at: Some(began_at),
-            removed_at: None,
-        })
+        Ok(Sweep { leadership: seen.leadership, end: seen.high_watermark, consumers, began_at, ..Sweep::default() })
     }
 }
 
 /// Sweeps each stream that is full, and then lets its waiting publishes go on. Runs until the node is gone.
-pub(super) async fn make_room(node: &Weak<Node>) {
+pub(super) async fn answer_room_requests(node: &Weak<Node>) {
     let Some(requests) = node.upgrade().map(|node| node.replicas.host.room_requests()) else { return };
     loop {
         let streams = requests.take().await;
         let Some(broker) = node.upgrade().map(Broker::of) else { return };
         for id in streams {
-            tokio::spawn(make_room_in(broker.clone(), id));
+            tokio::spawn(answer_room_request(broker.clone(), id));
         }
     }
 }
 
-async fn make_room_in(broker: Broker, id: StreamId) {
+async fn answer_room_request(broker: Broker, id: StreamId) {
     let Some(replica) = broker.node.replicas.streams.replica(id, PartitionId::default()) else { return };
-    if let Ok(Err(reason)) = timeout(ROOM_TIMEOUT, broker.jetstream().sweep_in_task(id, Pace::Urgent)).await {
+    let made = timeout(ROOM_TIMEOUT, broker.jetstream().make_room(id, &replica)).await;
+    let answer = made.map_err(JetStreamUnavailable::because).flatten().unwrap_or_else(|reason| {
         tracing::debug!(stream = id.get(), %reason, "finished messages are not removed yet");
-    }
-    replica.end_wait_for_room().await;
+        RoomAnswer::Failed
+    });
+    replica.end_wait_for_room(answer).await;
 }
 
 /// A work queue keeps its messages until a consumer comes. So does an interest stream with those that a restore or a
@@ -268,7 +298,8 @@ mod tests {
     /// A consumer that has not finished `pending`, and goes on at `next`.
     fn consumer(filter: &str, pending: Range<u64>, next: u64) -> ConsumerNeeds {
         let offsets = Arc::new(OffsetSet::from_iter([span(pending), span(next..u64::MAX)]));
-        ConsumerNeeds { version: 1, filter: SubjectFilter(vec![Subject::new(filter).unwrap()]), offsets, head: None }
+        let filter = SubjectFilter(vec![Subject::new(filter).unwrap()]);
+        ConsumerNeeds { version: 1, filter, start: Offset::ZERO, offsets, head: None }
     }
 
     #[test]
@@ -276,14 +307,22 @@ mod tests {
         let consumers = [consumer("a.>", 2..3, 8), consumer("*.x", 0..0, 5)].into();
         let rule = RetentionRule { consumers, unclaimed_end: Offset::new(4) };
         let removed = |subject| {
-            let goes = |offset: &u64| rule.removable(&rule.needs_of(subject), &span(*offset..offset + 1)) == Share::All;
+            let goes = |offset: &u64| rule.needs_of(subject).removable(&span(*offset..offset + 1)) == Share::All;
             Vec::from_iter((0..9).filter(goes))
         };
         assert_eq!(removed("a.x"), [0, 1, 3, 4]);
         assert_eq!(removed("a.y"), [0, 1, 3, 4, 5, 6, 7]);
         assert_eq!(removed("b.y"), [4, 5, 6, 7, 8]);
-        assert_eq!(rule.removable(&rule.needs_of("b.y"), &span(0..9)), Share::Some);
-        assert_eq!(rule.removable(&rule.needs_of("a.x"), &span(5..9)), Share::None);
+        assert_eq!(rule.needs_of("b.y").removable(&span(0..9)), Share::Some);
+        assert_eq!(rule.needs_of("a.x").removable(&span(5..9)), Share::None);
+    }
+
+    #[test]
+    fn a_consumer_that_begins_late_has_not_finished_the_copied_messages_before_its_start() {
+        let consumers = [ConsumerNeeds { start: Offset::new(6), ..consumer(">", 0..0, 8) }].into();
+        let rule = RetentionRule { consumers, unclaimed_end: Offset::new(4) };
+        assert_eq!(rule.needs_of("a").removable(&span(0..4)), Share::None);
+        assert_eq!(rule.needs_of("a").removable(&span(4..8)), Share::All);
     }
 
     #[test]

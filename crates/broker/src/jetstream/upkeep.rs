@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::JetStreamUnavailable;
-use super::retention::make_room;
+use super::retention::answer_room_requests;
 use crate::broker::Broker;
 use crate::node::Node;
 
@@ -69,7 +69,7 @@ struct StreamUpkeep {
 
 /// Runs until the node is gone.
 pub(crate) async fn look_after_streams(node: Weak<Node>) {
-    future::select(pin!(keep_indexes(&node)), pin!(make_room(&node))).await;
+    future::select(pin!(keep_indexes(&node)), pin!(answer_room_requests(&node))).await;
 }
 
 async fn keep_indexes(node: &Weak<Node>) {
@@ -115,6 +115,10 @@ async fn keep_indexes(node: &Weak<Node>) {
 impl StreamUpkeep {
     fn look_after(&mut self, broker: &Broker, id: StreamId, replica: &Arc<Partition>, round: Round) {
         refresh(replica);
+        if round != Round::Usual {
+            let tidied = Arc::clone(replica);
+            tokio::spawn(async move { tidied.tidy_index().await });
+        }
         let now = broker.jetstream().now();
         // A long search of one stream must not hold up the others.
         let looking = replica.with_index(|index| (Totals::of(index), index.has_expired(now)));
@@ -125,10 +129,6 @@ impl StreamUpkeep {
         if totals.recorded - self.cleaned_bytes >= FREED_BYTES_MIN {
             self.cleaned_bytes = totals.recorded;
             replica.clean_soon();
-        }
-        if round != Round::Usual {
-            let tidied = Arc::clone(replica);
-            tokio::spawn(async move { tidied.tidy_index().await });
         }
         if !replica.published_state().seen().leads {
             return;

@@ -116,7 +116,8 @@ impl QueueCalls<'_> {
             let mut offsets = OffsetSet::from_iter(inner.dispatcher.unfinished_offsets(id.stream_partition));
             offsets.insert(head.next_offset..Offset::MAX);
             let filter = SubjectFilter(queue.settings().subjects.clone());
-            Some(ConsumerNeeds { version: queue.version, filter, offsets: Arc::new(offsets), head: Some(head) })
+            let start = queue.streams.values().next().and_then(|it| it.starts.first().copied()).unwrap_or_default();
+            Some(ConsumerNeeds { version: queue.version, filter, start, offsets: Arc::new(offsets), head: Some(head) })
         })?;
         active.is_saved_by(deadline, receipt).await.then_some(needs)
     }

@@ -170,6 +170,7 @@ pub(crate) async fn begin_node(
         compute: compute_pool(),
         jetstream: OnceLock::new(),
         sweeps: Default::default(),
+        backup_hold: Default::default(),
         access: AccessNotifier::default(),
         late_relay: LateRelay::default(),
         settings: OnceLock::new(),

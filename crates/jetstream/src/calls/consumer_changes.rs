@@ -8,7 +8,7 @@ use liftbridge_boxed::boxed;
 use liftbridge_broker::{Queue, QueuedStream, UseQueue};
 use liftbridge_nats::ApiError;
 use liftbridge_subject_index::SubjectFilter;
-use liftbridge_types::{GroupId, Offset};
+use liftbridge_types::{GroupId, JetStreamSettings, Offset};
 use serde_json::{Value, json};
 
 use super::{Calling, Stream};
@@ -194,7 +194,8 @@ impl Calling {
                 }
                 // The messages that it has passed for their subjects would count as finished, and be removed. So it
                 // begins anew with all that the stream still has.
-                if stream.config.retention == Retention::Workqueue && config.widens_filter_of(&before.config) {
+                let settings = JetStreamSettings::of(&stream.agreed.overrides.topic_configs);
+                if settings.is_some_and(|it| it.keeps_unmatched()) && config.widens_filter_of(&before.config) {
                     after.streams.values_mut().for_each(|queued| queued.generation = 0);
                 }
                 self.put_queue(Some(Arc::clone(queue)), after, config).await

@@ -66,6 +66,10 @@ impl Calling {
         self.caller.confirm(&alter).map_err(refused)?;
         self.move_replicas(&before, &config, Trial::Only).await?;
 
+        // From now on, finished messages would stay, and count against the limits.
+        if config.retention != before.config.retention {
+            self.remove_finished(&before).await?;
+        }
         // What a limit hides must not return when the limit is raised. The second time covers what it hid in between.
         if before.config.has_limit() {
             self.store_limited(&before).await?;

@@ -62,6 +62,14 @@ pub struct ArchiveState {
     pub damaged: Vec<ObjectId>,
 }
 
+impl ArchiveState {
+    /// The request for a backup that this broker has not answered yet.
+    pub fn backup_open_on(&self, broker: &BrokerId) -> Option<LogIndex> {
+        let answered = self.uploaders.get(broker)?.answer.request;
+        (self.backup_requested > answered).then_some(self.backup_requested)
+    }
+}
+
 /// The archived messages of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionArchive {

@@ -20,6 +20,9 @@ pub enum JetStreamRefusal {
     /// The same for the messages of its subject.
     #[error("maximum messages per subject exceeded")]
     SubjectFull,
+    /// The stream seems full, but some of its messages may be finished.
+    #[error("the stream is full, and cannot remove its finished messages now: publish again later")]
+    FullForNow,
     /// The message has a new subject, and the index has no room for it.
     #[error("the index of subjects is full: use fewer subjects, or raise `limits.subjects.bytes`")]
     IndexFull,
@@ -51,6 +54,7 @@ classes!(JetStreamRefusal {
     Self::MessagesFull => Full.because("max-messages"),
     Self::BytesFull => Full.because("max-bytes"),
     Self::SubjectFull => Full.because("max-messages-per-subject"),
+    Self::FullForNow => Busy.because("finished-messages-not-removed"),
     Self::IndexFull => Full.because("subject-index-full"),
     Self::IndexNotReady => Busy.because("subject-index-not-ready"),
     Self::TimeToLive => BadMessage.because("time-to-live-in-jetstream"),
@@ -63,11 +67,12 @@ classes!(JetStreamRefusal {
 
 impl JetStreamRefusal {
     /// All of them.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::OtherSubject,
         Self::MessagesFull,
         Self::BytesFull,
         Self::SubjectFull,
+        Self::FullForNow,
         Self::IndexFull,
         Self::IndexNotReady,
         Self::TimeToLive,

@@ -159,6 +159,7 @@ impl Replica {
         if let Some(mut leading) = self.leading() {
             leading.step_alone(Event::Resigned, Some(cause));
         }
+        self.open.waiting_for_room.refuse_all();
     }
 
     /// Hands this replica's role on: a leader asks for another one, and a follower tells its leader not to wait for

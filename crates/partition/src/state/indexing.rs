@@ -42,6 +42,8 @@ pub(crate) struct Indexing {
     is_copy: AtomicBool,
     /// Whether the index has more memory than its share.
     is_full: AtomicBool,
+    /// See [`SubjectIndex::is_far_beyond`].
+    is_far_beyond_limits: AtomicBool,
     /// The cluster has removed the messages before this offset, although a full disk may keep the log from that.
     purged_to: AtomicU64,
     /// Earlier limits have hidden the messages before this offset.
@@ -134,6 +136,7 @@ impl Indexing {
             shown: Mutex::default(),
             is_copy: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
+            is_far_beyond_limits: AtomicBool::new(false),
             purged_to: AtomicU64::new(0),
             hidden_by_other_limits: AtomicU64::new(0),
             open_segments: Mutex::default(),
@@ -216,6 +219,10 @@ impl Indexing {
 
     pub(crate) fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_far_beyond_limits(&self) -> bool {
+        self.is_far_beyond_limits.load(Ordering::Relaxed)
     }
 
     /// Drops the index if it has messages from `end` on, because the log no longer has those.
@@ -307,6 +314,7 @@ impl Indexing {
             *held = HeldIndex { limited_from: held.index.removals_end(), ..self.empty(log) };
         }
         let index = &mut held.index;
+        let settings = self.settings();
         log.state.show_visible_start(self.purged_to().min(log.end));
         // A clock that is far ahead must not hide messages, because a trim would then delete them.
         let now = log.server.clock.is_confirmed().then(|| log.server.now());
@@ -315,10 +323,10 @@ impl Indexing {
         let lack = match index.remove_before(held.known_start) {
             Err(NotLoaded(offsets)) => Some(Lack::Block(offsets)),
             Ok(()) if index.end() < end => Some(Lack::New(index.end()..end)),
-            Ok(()) => index.enforce(&self.settings(), now).err().map(|NotLoaded(offsets)| Lack::Block(offsets)),
+            Ok(()) => index.enforce(&settings, now).err().map(|NotLoaded(offsets)| Lack::Block(offsets)),
         };
         // Before the end of the log, a later removal record may still show that it has hidden too much.
-        if index.end() >= end {
+        if index.end() >= end && !self.has_shown_more(index.end(), log.state) {
             if index.hidden_bytes() > 0 {
                 log.state.show_visible_start(index.start());
             }
@@ -333,7 +341,14 @@ impl Indexing {
         let bytes = index.memory_bytes().next_multiple_of(CLAIM_STEP);
         let fits = bytes == held.memory.size() || held.memory.try_resize(bytes);
         self.is_full.store(!fits, Ordering::Relaxed);
+        self.is_far_beyond_limits.store(index.is_far_beyond(&settings), Ordering::Relaxed);
         lack
+    }
+
+    /// Whether an index that was dropped had got further. Reads that are under way still need its removals.
+    fn has_shown_more(&self, end: Offset, state: &PublishedState) -> bool {
+        let shown_end = self.shown.lock().as_ref().map(|shown| shown.end);
+        shown_end.is_some_and(|shown_end| end < shown_end && shown_end <= state.seen().decided.decided_end)
     }
 
     /// Follows a commit, as far as the newest messages are in memory.

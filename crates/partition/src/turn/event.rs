@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use crate::housekeeping::{ChangeKeys, KeysReply};
 use crate::producers::{ProducersQuery, ProducersReport};
 use crate::turn::upkeep::Duty;
-use crate::write::{Proposal, Synced};
+use crate::write::{Proposal, RoomAnswer, Synced};
 
 /// Everything that can happen to a partition.
 #[derive(Debug)]
@@ -127,7 +127,7 @@ pub(crate) enum Command {
     /// Clean the log now, because much of it is removed.
     Clean,
     /// Store or refuse the publishes that wait for room.
-    EndWaitForRoom,
+    EndWaitForRoom(RoomAnswer),
     /// Nothing. Its completion shows that the earlier publishes are appended, refused, or waiting for room.
     Drain,
     /// Remove everything.

@@ -36,7 +36,7 @@ impl Publishes {
                 | Command::Chore(_)
                 | Command::Clean
                 | Command::Drain
-                | Command::EndWaitForRoom
+                | Command::EndWaitForRoom(_)
                 | Command::DiskFull
                 | Command::ShedArchived(_)
                 | Command::DiscardDiverged(_)

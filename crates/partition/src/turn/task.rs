@@ -19,7 +19,7 @@ use crate::turn::fair_queue::Lane;
 use crate::turn::file_turn::FileTurn;
 use crate::turn::log_job::Scratch;
 use crate::turn::workers::{Abandoned, AfterTurn, Job};
-use crate::write::{Buffers, Cycle, Proposal};
+use crate::write::{Buffers, Cycle, Proposal, RoomAnswer};
 
 /// How many full batches one turn may take. They are enough to make a sync worthwhile, and so few that the next
 /// partition's turn comes soon.
@@ -191,9 +191,9 @@ impl<'a> Turn<'a> {
     }
 
     /// Stores or refuses the publishes that have waited for room.
-    fn store_waiting(&mut self) {
+    fn store_waiting(&mut self, answer: RoomAnswer) {
         let Some(replica) = self.core.state.replica() else { return };
-        let mut waiting = replica.open.waiting_for_room.take();
+        let mut waiting = replica.open.waiting_for_room.take(answer);
         let mut events = waiting.drain(..);
         if let Some(Event::Publish(first)) = events.next() {
             self.store(first, &mut events, &mut Buffers::default());
@@ -229,7 +229,7 @@ impl<'a> Turn<'a> {
             Command::Keys { change, reply } => self.answer_keys(change, reply),
             Command::Chore(duty) => self.partition.host.workers.blocking(|| self.on_duty(duty)),
             Command::Clean => self.partition.host.workers.blocking(|| self.clean_now()),
-            Command::EndWaitForRoom => self.store_waiting(),
+            Command::EndWaitForRoom(answer) => self.store_waiting(answer),
             Command::Drain => {}
             Command::Delete => self.become_deleted(),
             Command::Shutdown => self.become_stopped(),

@@ -130,7 +130,8 @@ impl Accepted {
         settings: &JetStreamSettings,
     ) -> bool {
         let count = self.count_of(&message.subject, index);
-        let replaces = message.is_rollup || settings.subject_messages_max.is_some_and(|limit| count >= limit);
+        let is_at_limit = settings.subject_messages_max.is_some_and(|limit| count >= limit);
+        let replaces = message.is_rollup || is_at_limit && !settings.removes_finished();
         let takes_memory = (settings.replaces_messages() || message.expires) && !replaces;
         count > 0 && (count < SUBJECT_MESSAGES_WHEN_FULL || !takes_memory)
     }

@@ -78,7 +78,10 @@ impl Partition {
     }
 
     /// Waits until all that the log has now is committed and in the index. Returns the end of that.
-    async fn until_indexed(self: &Arc<Self>) -> Result<Offset, PublishError> {
+    ///
+    /// # Errors
+    /// When this replica does not lead, or its log cannot be read.
+    pub async fn until_indexed(self: &Arc<Self>) -> Result<Offset, PublishError> {
         let end = self.published_state().seen().log_end;
         loop {
             let mut changed = pin!(self.published_state().changed());

@@ -8,6 +8,7 @@ use liftbridge_types::{JetStreamSettings, Message, Offset, Subject, TIME_TO_LIVE
 
 use crate::errors::{JetStreamRefusal, PublishError};
 use crate::requests::Publish;
+use crate::write::waiting_for_room::RoomAnswer;
 
 const LAST_SEQUENCE_HEADER: &str = "Nats-Expected-Last-Sequence";
 const LAST_SUBJECT_SEQUENCE_HEADER: &str = "Nats-Expected-Last-Subject-Sequence";
@@ -21,8 +22,8 @@ pub(crate) struct SubjectClaims {
     pub(crate) conditions: Vec<Condition>,
     /// Set instead of those for a removal record, which is right only at this offset.
     pub(crate) removal_at: Option<Offset>,
-    /// Whether the broker has removed the finished messages since these came: see `waiting_for_room`.
-    pub(crate) has_waited: bool,
+    /// Set once they have waited for room.
+    pub(crate) room_answer: Option<RoomAnswer>,
 }
 
 /// What the limits need to know of a message.
@@ -80,7 +81,7 @@ impl SubjectClaims {
     /// The claims of one message. Messages with conditions share no proposal.
     pub(crate) fn of_one(&self, position: u32) -> Self {
         let messages = Vec::from_iter(self.messages.get(position as usize).cloned());
-        Self { messages, has_waited: self.has_waited, ..Self::default() }
+        Self { messages, room_answer: self.room_answer, ..Self::default() }
     }
 }
 

@@ -1,17 +1,28 @@
-//! Publishes that wait because a work queue or an interest stream is full, and refuses new messages.
+//! Publishes that wait because a work queue or an interest stream is full.
 //!
 //! Some of its messages may be finished, and only the broker knows which. So the partition asks the broker to remove
 //! those, and refuses a publish only if it still does not fit. Later publishes wait behind it, to keep their order.
 
 use std::sync::Arc;
 
-use liftbridge_types::StreamId;
-use parking_lot::Mutex;
+use liftbridge_types::{Offset, StreamId};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
+use crate::errors::PublishError;
 use crate::partition::Partition;
+use crate::state::Core;
 use crate::turn::{Command, Event};
 use crate::write::proposal::Proposal;
+
+/// How the broker has answered a request for room.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RoomAnswer {
+    /// No message before this offset is finished, or beyond a limit.
+    SweptUpTo(Offset),
+    /// It cannot tell which messages are finished, or cannot remove them.
+    Failed,
+}
 
 /// The publishes of one partition. The limit on waiting bytes bounds them.
 #[derive(Debug, Default)]
@@ -40,10 +51,19 @@ impl WaitingForRoom {
     }
 
     /// Takes all publishes out, after the broker's answer.
-    pub(crate) fn take(&mut self) -> Vec<Event> {
+    pub(crate) fn take(&mut self, answer: RoomAnswer) -> Vec<Event> {
         let Self { mut proposals, asked_count } = std::mem::take(self);
-        proposals.iter_mut().take(asked_count).for_each(|proposal| proposal.claims.subjects.has_waited = true);
+        for proposal in proposals.iter_mut().take(asked_count) {
+            proposal.claims.subjects.room_answer = Some(answer);
+        }
         proposals.into_iter().map(Event::Publish).collect()
+    }
+
+    /// Call this when the leadership ends. None of them is stored.
+    pub(crate) fn refuse_all(&mut self) {
+        for proposal in std::mem::take(self).proposals {
+            proposal.reply.answer(Err(PublishError::NotLeader));
+        }
     }
 }
 
@@ -63,12 +83,19 @@ impl RoomRequests {
 }
 
 impl Partition {
-    /// Stores or refuses the publishes that have waited for room. Call it after the finished messages were removed, or
-    /// the attempt has failed.
-    pub async fn end_wait_for_room(self: &Arc<Self>) {
+    /// It does not wait for a turn, and says yes during one.
+    pub(crate) fn may_wait_for_room(&self) -> bool {
+        let has_none = |mut core: MutexGuard<'_, Core>| {
+            core.state.replica().is_none_or(|replica| replica.open.waiting_for_room.is_empty())
+        };
+        self.jetstream_settings().is_some_and(|it| it.removes_finished()) && !self.core.try_lock().is_some_and(has_none)
+    }
+
+    /// Stores or refuses the publishes that have waited for room.
+    pub async fn end_wait_for_room(self: &Arc<Self>, answer: RoomAnswer) {
         let Some(indexing) = self.context.indexing.get() else { return };
         // No message may come between the plan for a removal record and that record.
         let _removing = indexing.removing.lock().await;
-        self.command(Command::EndWaitForRoom).await;
+        self.command(Command::EndWaitForRoom(answer)).await;
     }
 }

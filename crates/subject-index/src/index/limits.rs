@@ -16,6 +16,9 @@ use crate::subjects::SubjectId;
 /// The most single messages in one excess.
 const EXCESS_AT_ONCE_MAX: usize = 65_536;
 
+/// How far a work queue or an interest stream may exceed its limits between two removals.
+const OVERDRAFT: Capacity = Capacity { count: 262_144, bytes: 256 * 1024 * 1024 };
+
 /// The limits on all messages of a stream together.
 #[derive(Clone, Copy)]
 struct Capacity {
@@ -101,6 +104,13 @@ impl SubjectIndex {
             Some(excess) => Ok(excess),
             None => Ok((self.start..self.start_within(Capacity::of(limits), &counted)?).into()),
         }
+    }
+
+    /// Whether its leader is so late with removing the excess that publishers have to wait.
+    pub fn is_far_beyond(&self, limits: &JetStreamSettings) -> bool {
+        let Capacity { count, bytes } = Capacity::of(limits);
+        limits.removes_finished()
+            && OVERDRAFT.after(self.count.saturating_sub(count), self.bytes.saturating_sub(bytes)).is_none()
     }
 
     fn excess_of_subjects(&self, limit: u64, counted: &Range<Offset>) -> OffsetSet {

@@ -164,6 +164,7 @@ impl Cluster {
             log: Some(log),
             retention: RetentionLimits { messages: self.kept_messages, ..RetentionLimits::default() },
             is_compacted: false,
+            has_removal_records: false,
             needs_compacting: false,
             is_encrypted: false,
             rewraps: false,
@@ -316,21 +317,41 @@ impl LeaderLog for Shrinking<'_> {
     }
 }
 
+async fn ten_messages_to_upload() -> (Arc<Cluster>, Uploads) {
+    let bucket = Arc::new(Bucket::new(0));
+    let archives = super::archives(&bucket, 0);
+    let cluster = Arc::new(Cluster::new(bucket, None));
+    let folder = archives.folder(archives.own_id()).unwrap();
+    folder.write_marker().await.unwrap();
+    let packer = Packer::new(&archives, folder, ArchiveWriter::default(), 0);
+    let uploads = Uploads::new(archives, cluster.register(0), packer);
+    cluster.publish(0, 10);
+    (cluster, uploads)
+}
+
 #[tokio::test]
 async fn an_upload_that_retention_overtakes_is_not_complete() {
     for is_compacted in [false, true] {
-        let bucket = Arc::new(Bucket::new(0));
-        let (archives, cluster) = (super::archives(&bucket, 0), Arc::new(Cluster::new(Arc::clone(&bucket), None)));
-        let folder = archives.folder(archives.own_id()).unwrap();
-        folder.write_marker().await.unwrap();
-        let packer = Packer::new(&archives, folder, ArchiveWriter::default(), 0);
-        let mut uploads = Uploads::new(archives, cluster.register(0), packer);
-        cluster.publish(0, 10);
+        let (cluster, mut uploads) = ten_messages_to_upload().await;
         let (log, damaged) = (Shrinking(Log { cluster: &cluster, server: 0, partition: 0 }), BTreeSet::new());
         let job = Job { is_compacted, ..cluster.job(0, &log, &damaged) };
         for has_more in [true, false] {
             let mut round = uploads.begin(&cluster);
             assert_eq!((round.add(&job).await.unwrap(), round.trouble), (has_more, None));
         }
+    }
+}
+
+#[tokio::test]
+async fn an_upload_of_a_log_with_removal_records_goes_on_to_its_end() {
+    for (has_removal_records, end) in [(false, 6), (true, 10)] {
+        let (cluster, mut uploads) = ten_messages_to_upload().await;
+        let log = Log { cluster: &cluster, server: 0, partition: 0 };
+        let damaged = BTreeSet::new();
+        let job = Job { has_removal_records, goal: Offset::new(6), ..cluster.job(0, &log, &damaged) };
+        let mut round = uploads.begin(&cluster);
+        assert!(!round.add(&job).await.unwrap());
+        round.commit(None).await.unwrap();
+        assert_eq!(cluster.job(0, &log, &damaged).pointer.unwrap().end, Offset::new(end));
     }
 }

@@ -168,7 +168,7 @@ impl Plan {
         if self.request.at.is_some() && JetStreamSettings::has_removals_in(&stream.definition.overrides.topic_configs) {
             self.notes.push(format!(
                 "`{name}` removes single messages: it may lack some that were removed after that time, and have some \
-                 that were removed shortly before it"
+                 that were removed before it"
             ));
         }
         Ok(total)

@@ -1,9 +1,11 @@
 //! Holds a proposal against the limits of a JetStream stream, and against what its publisher expects. That happens in
 //! the turn, so no other publish can come in between. Messages that are not committed yet count, too.
 
+use std::time::Duration;
+
 use liftbridge_commitlog::OpenBatch;
 use liftbridge_subject_index::{Removal, SubjectIndex};
-use liftbridge_types::{AckPolicy, DiscardPolicy, JetStreamSettings, Offset};
+use liftbridge_types::{AckPolicy, DiscardPolicy, JetStreamSettings, Offset, RetentionPolicy};
 
 use super::Cycle;
 use crate::errors::{JetStreamRefusal, PublishError};
@@ -14,9 +16,12 @@ use crate::write::pending_replies::PendingReply;
 use crate::write::proposal::Proposal;
 use crate::write::publish_reply::PublishReply;
 use crate::write::subject_claims::{Condition, SizedSubject, SubjectClaims};
+use crate::write::waiting_for_room::RoomAnswer;
 
 /// The admission of publishes bounds what is not committed. This is a second bound, for a turn's time.
 const UNCOMMITTED_BYTES_MAX: usize = 128 * 1024 * 1024;
+/// A publish waits for room a second time only until it is this old.
+const WAIT_AGAIN_TIME_MAX: Duration = Duration::from_secs(1);
 
 impl Cycle<'_> {
     /// Returns the proposal if the stream takes it. Otherwise it is answered, or waits for room.
@@ -29,11 +34,23 @@ impl Cycle<'_> {
         if proposal.claims.subjects.messages.is_empty() || !self.replica.leader.may_judge() {
             return Some(proposal);
         }
-        let Err(refusal) = self.check_limits(&proposal.claims.subjects) else { return Some(proposal) };
+        let Err(mut refusal) = self.check_limits(&proposal.claims.subjects) else { return Some(proposal) };
+        if self.may_be_for_finished_messages(&refusal) {
+            let age = self.replica.open.context.server.clock.elapsed().saturating_sub(proposal.origin.handed_over);
+            match proposal.claims.subjects.room_answer {
+                Some(RoomAnswer::SweptUpTo(end)) if self.is_known_to_be_full(end) => {}
+                Some(RoomAnswer::Failed) => refusal = JetStreamRefusal::FullForNow.into(),
+                Some(RoomAnswer::SweptUpTo(_)) if age >= WAIT_AGAIN_TIME_MAX => {
+                    refusal = JetStreamRefusal::FullForNow.into();
+                }
+                Some(RoomAnswer::SweptUpTo(_)) | None => {
+                    self.replica.open.waiting_for_room.push(proposal);
+                    return None;
+                }
+            }
+        }
         let may_take_some = refusal != JetStreamRefusal::IndexNotReady.into() && !proposal.claims.is_atomic;
-        if self.may_get_room(&refusal) && !proposal.claims.subjects.has_waited {
-            self.replica.open.waiting_for_room.push(proposal);
-        } else if may_take_some && proposal.records.count() > 1 {
+        if may_take_some && proposal.records.count() > 1 {
             proposal.split().into_iter().for_each(|single| self.propose(single));
         } else if let PublishError::IncorrectOffset { next, .. } = refusal {
             self.refuse_when_committed(proposal, next, refusal);
@@ -43,11 +60,17 @@ impl Cycle<'_> {
         None
     }
 
-    /// Whether finished messages may be the cause of this refusal.
-    fn may_get_room(&self, refusal: &PublishError) -> bool {
-        use JetStreamRefusal::{BytesFull, MessagesFull, SubjectFull};
-        [MessagesFull, BytesFull, SubjectFull].into_iter().any(|full| *refusal == full.into())
+    fn may_be_for_finished_messages(&self, refusal: &PublishError) -> bool {
+        use JetStreamRefusal::{BytesFull, FullForNow, MessagesFull, SubjectFull};
+        [MessagesFull, BytesFull, SubjectFull, FullForNow].into_iter().any(|full| *refusal == full.into())
             && self.replica.open.context.indexing.get().is_some_and(|it| it.settings().removes_finished())
+    }
+
+    /// In an interest stream, a message behind the swept ones may have no consumer, and so be finished already.
+    fn is_known_to_be_full(&self, swept_end: Offset) -> bool {
+        let settings = self.replica.open.context.indexing.get().map(|indexing| indexing.settings());
+        settings.is_some_and(|it| it.retention == RetentionPolicy::WorkQueue)
+            || self.accepted.as_ref().is_some_and(|accepted| accepted.sequence_end <= swept_end)
     }
 
     /// A wrong expected sequence tells the publisher of the message before `end`. If it heard of that before the
@@ -74,6 +97,9 @@ impl Cycle<'_> {
     fn check_limits(&mut self, claims: &SubjectClaims) -> Result<(), PublishError> {
         let context = std::sync::Arc::clone(&self.replica.open.context);
         let Some(indexing) = context.indexing.get() else { return Ok(()) };
+        if indexing.is_far_beyond_limits() {
+            return Err(JetStreamRefusal::FullForNow.into());
+        }
         let settings = indexing.settings();
         let is_full = indexing.is_full();
         // Behind a removal record, the next offset is not the sequence of the last message.

@@ -29,6 +29,7 @@ pub(in crate::cluster) const RULES: &[Rule<History>] = &[
     Rule { check: check_kept, excuses: &[Rot, Unseen] },
     Rule { check: check_not_expired_early, excuses: &[Rot, Unseen, WrongClock] },
     Rule { check: check_none_returns, excuses: &[Rot] },
+    Rule { check: check_refusals, excuses: &[Rot, Unseen] },
     Rule { check: check_counts, excuses: &[Rot] },
     Rule { check: check_watchers, excuses: &[Rot] },
     Rule { check: check_listings, excuses: &[Rot, WrongClock] },
@@ -108,6 +109,23 @@ fn check_none_returns(history: &History) -> Verdict {
                 let sequence = fate.sequence;
                 return Err(format!("call {number} finds sequence {sequence} of {stream:?}, gone since {gone_at:?}"));
             }
+        }
+    }
+    Ok(())
+}
+
+/// A job is refused only if its subject has as many unfinished ones as its limit allows.
+fn check_refusals(history: &History) -> Verdict {
+    let fates = Fates::of(history, Stream::Jobs);
+    let limit = history.limit_of(Stream::Jobs).unwrap_or(usize::MAX);
+    for (number, operation) in history.operations.iter().enumerate() {
+        let (Call::Put(put), Some(Answered { answer: Answer::Full, at })) = (&operation.call, &operation.answered)
+        else {
+            continue;
+        };
+        let count = fates.of_subject(&put.subject).filter(|it| it.may_be_needed_during(operation.sent_at..*at)).count();
+        if count < limit {
+            return Err(format!("put {number} is refused, although its subject has only {count} unfinished jobs"));
         }
     }
     Ok(())

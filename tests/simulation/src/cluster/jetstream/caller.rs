@@ -16,6 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const ACK_WAIT_NANOS: u64 = 1_000_000_000;
 const MESSAGE_NOT_FOUND: u64 = 10037;
 const WRONG_LAST_SEQUENCE: u64 = 10071;
+const SUBJECT_FULL: &str = "maximum messages per subject exceeded";
 const WATCHED: &str = "watched";
 
 /// A planted fault. It makes correct servers look broken, and shows that a rule about removals can fail.
@@ -35,14 +36,24 @@ pub enum RemovalFault {
     EarlyAck,
     /// The watcher loses the messages of one subject.
     DeafWatcher,
+    /// A job is refused for a limit on its way to the server.
+    EarlyRefusal,
 }
 
 impl std::str::FromStr for RemovalFault {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
-        use RemovalFault::{DeafWatcher, EarlyAck, ForgetfulRestart, LostCondition, LostDelete, StaleGet, WrongCount};
-        let all = [StaleGet, LostCondition, LostDelete, WrongCount, ForgetfulRestart, EarlyAck, DeafWatcher];
+        let all = [
+            Self::StaleGet,
+            Self::LostCondition,
+            Self::LostDelete,
+            Self::WrongCount,
+            Self::ForgetfulRestart,
+            Self::EarlyAck,
+            Self::DeafWatcher,
+            Self::EarlyRefusal,
+        ];
         let found = all.into_iter().find(|fault| format!("{fault:?}") == name);
         found.ok_or_else(|| format!("there is no fault `{name}`: choose one of {all:?}"))
     }
@@ -98,7 +109,10 @@ impl Caller {
             (Some(RemovalFault::LostCondition), Call::Put(put)) => {
                 Put { expected_sequence: None, ..put.clone() }.content(number)
             }
-            (Some(RemovalFault::LostDelete), Call::Delete { .. }) => Content::without_headers("$JS.API.INFO", ""),
+            (Some(RemovalFault::LostDelete), Call::Delete { .. })
+            | (Some(RemovalFault::EarlyRefusal), Call::Put(Put { stream: Stream::Jobs, .. })) => {
+                Content::without_headers("$JS.API.INFO", "")
+            }
             _ => content_of(&call, number),
         };
         let wire = self.wire.as_mut().expect("it is idle");
@@ -159,6 +173,7 @@ impl Caller {
                     *sequence = *first;
                 }
             }
+            (Some(RemovalFault::EarlyRefusal), Call::Put(Put { stream: Stream::Jobs, .. }), _) => answer = Answer::Full,
             (Some(RemovalFault::WrongCount), _, Answer::Described(description)) => description.state.count += 1,
             _ => {}
         }
@@ -268,6 +283,7 @@ fn answer_of(call: &Call, incoming: &Incoming) -> Answer {
             let last_word = body["error"]["description"].as_str().and_then(|text| text.rsplit(' ').next());
             last_word.and_then(|word| word.parse().ok()).map_or(Answer::Failed, Answer::Last)
         }
+        (Call::Put(_), Some(_)) if body["error"]["description"] == SUBJECT_FULL => Answer::Full,
         (_, Some(_)) => Answer::Failed,
         (Call::Put(_), None) => Answer::Stored(number(&body["seq"])),
         (Call::Describe(_), None) => {

@@ -125,6 +125,7 @@ impl Simulated for RemovalsWorld {
                 }
                 (Call::Put(_), Some(Answer::Stored(_))) => count("other puts stored"),
                 (Call::Put(_), Some(Answer::Last(_))) => count("conditional puts refused"),
+                (Call::Put(_), Some(Answer::Full)) => count("jobs refused"),
                 (Call::GetLast { .. }, Some(Answer::Last(_))) => count("gets"),
                 (Call::Delete { .. } | Call::Purge { .. }, Some(Answer::Done)) => count("deletes and purges"),
                 (Call::SetSubjectLimit(_), Some(Answer::Done)) => count("changes of the limit"),

@@ -1,5 +1,6 @@
 //! For each committed message: from when it is certainly there, from when it may be gone, and by when it must be.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use super::sightings::{Sighting, sightings};
@@ -38,6 +39,10 @@ impl Fate<'_> {
         self.released_from < NEVER && self.released_from <= time
     }
 
+    pub(super) fn may_be_needed_during(&self, time: Range<Duration>) -> bool {
+        self.sent_at <= time.end && self.finished_by >= time.start
+    }
+
     pub(super) fn presences(&self) -> impl Iterator<Item = &Sighting> {
         self.sightings.iter().filter(|it| it.is_present)
     }
@@ -56,10 +61,7 @@ impl<'a> Fates<'a> {
         let mut fates =
             Vec::from_iter(history.messages(stream).map(|(sequence, number)| by_itself(history, sequence, number)));
         let limits = subject_limits(history, stream);
-        let messages_max = history.operations.iter().find_map(|operation| match operation.call {
-            Call::CreateWithRetention { stream: Stream::Events, limit } if stream == Stream::Events => limit,
-            _ => None,
-        });
+        let messages_max = history.limit_of(stream).filter(|_| stream == Stream::Events);
         for position in (0..fates.len()).rev() {
             let Some((fate, later)) = fates[position..].split_first_mut() else { continue };
             // Messages are committed in the order of their sequences.
@@ -106,6 +108,7 @@ fn by_itself(history: &History, sequence: u64, number: usize) -> Fate<'_> {
     };
     let finished_at = put.consumers().map(|it| acks_of(it).next().map_or(NEVER, |ack| ack.sent_at)).max();
     let confirmed_at = |consumer| acks_of(consumer).map(Operation::confirmed_at).fold(NEVER, Ord::min);
+    let unmatched_until = if put.stream == Stream::Events { Duration::ZERO } else { NEVER };
     let unasked_from = match put.stream {
         Stream::Store if put.kind == PutKind::Expiring => {
             operation.sent_at + TIME_TO_LIVE.saturating_sub(CLOCK_ERROR_MAX)
@@ -123,7 +126,7 @@ fn by_itself(history: &History, sequence: u64, number: usize) -> Fate<'_> {
         stored_by: found_at.fold(operation.confirmed_at(), Ord::min),
         released_from: removals().map(|removal| removal.sent_at).fold(unasked_from, Ord::min),
         replaced_from: NEVER,
-        finished_by: put.consumers().map(confirmed_at).max().unwrap_or(Duration::ZERO),
+        finished_by: put.consumers().map(confirmed_at).max().unwrap_or(unmatched_until),
         sightings,
     }
 }

@@ -132,6 +132,8 @@ pub(in crate::cluster) enum Answer {
     /// It may have had its effect all the same.
     Failed,
     Stored(u64),
+    /// The put is refused, because its subject is at its limit.
+    Full,
     /// The last sequence of a subject, or 0. A conditional put with this answer is refused.
     Last(u64),
     Described(Description),
@@ -226,6 +228,14 @@ impl History {
             Call::Put(put) => put,
             other => panic!("only a put has its number in a payload, and not {other:?}"),
         }
+    }
+
+    /// See [`Call::CreateWithRetention`].
+    pub(super) fn limit_of(&self, wanted: Stream) -> Option<usize> {
+        self.operations.iter().find_map(|operation| match operation.call {
+            Call::CreateWithRetention { stream, limit } if stream == wanted => limit,
+            _ => None,
+        })
     }
 
     /// The newest sequence of the store that a call has shown for this subject, or for any. 0 if there is none.

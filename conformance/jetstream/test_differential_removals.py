@@ -69,7 +69,10 @@ class Side:
 
     def backlog(self, name):
         info = self.call(f"CONSUMER.INFO.A.{name}")
-        return info if "error" in info else (info["num_pending"], info["num_ack_pending"])
+        return info if "error" in info else (self.pending(name, info["num_pending"]), info["num_ack_pending"])
+
+    def pending(self, _name, stated):
+        return stated
 
     def pull(self, name):
         message = self.client.request(f"$JS.API.CONSUMER.MSG.NEXT.A.{name}", {"batch": 1, "no_wait": True})
@@ -77,7 +80,7 @@ class Side:
             return message.status[:3]
         numbers = message.numbers()
         self.replies[name, self.number(numbers["stream_seq"])] = message.reply
-        return self.number(numbers["stream_seq"]), message.subject, numbers["pending"]
+        return self.number(numbers["stream_seq"]), message.subject, self.pending(name, numbers["pending"])
 
     def list_last(self, wanted):
         """Reads the last message of each subject, as a client does that lists the keys of a bucket."""
@@ -94,10 +97,24 @@ class Side:
         return self.client.request(self.replies.pop((name, number)), ack).status
 
 
+class CountedSide(Side):
+    """nats-server can state one pending message too many after a rollup or a purge. So its messages are counted."""
+
+    def pending(self, name, _stated):
+        info = self.client.call(f"CONSUMER.INFO.A.{name}")
+        request = {"next_by_subj": info["config"]["filter_subject"], "seq": info["delivered"]["stream_seq"] + 1}
+        subjects = []
+        while message := self.call("STREAM.MSG.GET.A", request).get("message"):
+            subjects.append(message["subject"])
+            request["seq"] = message["seq"] + 1
+        return len(set(subjects) if info["config"]["deliver_policy"] == "last_per_subject" else subjects)
+
+
 class Session:
     def __init__(self, pair, seed):
         self.pair = pair
-        self.theirs, self.ours = (Side(client) for client in pair)
+        self.theirs = CountedSide(pair.theirs)
+        self.ours = Side(pair.ours)
         self.random = random.Random(seed)
         retention = ["limits", "limits", "workqueue", "interest"][seed % 4]
         self.config = {"name": "A", "subjects": ["A.>"], "retention": retention}
@@ -150,6 +167,9 @@ class Session:
     def publish(self):
         subject = self.one_of(*SUBJECTS)
         headers = self.one_of(*[[]] * 8, [("Nats-Rollup", "sub")], [("Nats-TTL", "1h")])
+        # Differs: if the stream is full, nats-server discards an old message although the rollup makes room.
+        if self.config["retention"] != "limits" and self.theirs.state()["messages"] == self.config["max_msgs"]:
+            headers = [header for header in headers if header[0] != "Nats-Rollup"]
         expected = {}
         # Differs: the error of a request with several faults.
         if not headers and self.random.random() < 0.3:

@@ -26,6 +26,7 @@ use crate::peers::calls::AskJetStream;
 use crate::streams::Purpose;
 
 pub use removing::Purge;
+pub use retention::SweepCause;
 pub(crate) use upkeep::look_after_streams;
 
 /// How long a question waits for the index. Its rebuild goes on without the question.

@@ -77,12 +77,12 @@ impl BackupHold {
     }
 
     pub(crate) fn note_uploaded(&self, request: LogIndex, stream: StreamId) {
-        self.with(request, |backup| backup.uploaded.insert(stream));
+        self.with(request, |backup| backup.request == request && backup.uploaded.insert(stream));
     }
 
     fn with<T>(&self, request: LogIndex, work: impl FnOnce(&mut OpenBackup) -> T) -> T {
         let mut open = self.0.lock();
-        open.take_if(|backup| backup.request != request);
+        open.take_if(|backup| backup.request < request);
         work(open.get_or_insert_with(|| OpenBackup { request, noticed_at: Instant::now(), uploaded: BTreeSet::new() }))
     }
 }
@@ -101,5 +101,10 @@ mod tests {
         tokio::time::advance(BackupHold::TIME_MAX).await;
         assert!(!hold.holds(first, slow));
         assert!(hold.holds(second, quick));
+        hold.note_uploaded(first, quick);
+        assert!(hold.holds(second, quick));
+        tokio::time::advance(BackupHold::TIME_MAX).await;
+        hold.note_uploaded(first, slow);
+        assert!(!hold.holds(second, quick), "an overlapping backup does not prolong it");
     }
 }

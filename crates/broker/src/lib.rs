@@ -150,7 +150,7 @@ pub use follow::TransferPace;
 pub use housekeeping::{CopyStart, CopyingLink, TrackLinkError};
 pub use housekeeping_state::LinkProgress;
 pub use inflows::Copier;
-pub use jetstream::{IndexEffort, JetStreamUnavailable, Purge, StoredMessage};
+pub use jetstream::{IndexEffort, JetStreamUnavailable, Purge, StoredMessage, SweepCause};
 pub use jetstream_service::{Bucket, BucketKind, JetStreamService, KeyPage, KeySearch, ListedKey};
 pub use kafka::{AdvertiseError, KafkaNode};
 pub use liftbridge_coordinator::{CoordinatorError, Holdings, SharedTable, SharedTables, TableUse, WARNING_PREFIX};

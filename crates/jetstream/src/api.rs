@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use liftbridge_auth::Owner;
-use liftbridge_broker::{Broker, JetStreamService, KeyPage, KeySearch, Queue};
+use liftbridge_broker::{Broker, JetStreamService, KeyPage, KeySearch, Queue, SweepCause};
 use liftbridge_nats::{ApiSession, Subscribers};
 use liftbridge_queues::Exhausted;
 
@@ -59,7 +59,7 @@ impl JetStreamService for JetStream {
             let Some(stream) = consumer.streams.keys().find_map(|name| streams.stream(name.as_str())) else {
                 return Ok(());
             };
-            let question = RemoveFinished { stream: stream.id.get() };
+            let question = RemoveFinished::new(stream.id, SweepCause::Change);
             self.service.ask_leader(stream.id, None, &question).await.map_err(|error| error.description)
         })
     }

@@ -35,13 +35,16 @@ const BACKUP_LOOK_INTERVAL: Duration = Duration::from_millis(20);
 /// Looking at so many offsets in vain costs less than another search.
 const JOINED_GAP_MAX: u64 = 1024;
 
-/// When a sweep may begin.
+/// Why finished messages are removed. It decides what a sweep waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Pace {
-    /// Not before [`RECORD_INTERVAL_MIN`] has passed since the last one has removed messages.
-    Spaced,
-    /// At once, because the publishers wait for it.
-    Urgent,
+#[non_exhaustive]
+pub enum SweepCause {
+    /// A moment has passed, or the stream is described. It waits for a backup, and for a pause after the last record.
+    Routine,
+    /// A consumer or the retention changes. It does not wait for a backup, because finished jobs would come again.
+    Change,
+    /// Publishers wait for room. So it needs no pause.
+    Room,
 }
 
 /// Tells which messages no consumer needs.
@@ -89,19 +92,15 @@ impl JetStreamCalls<'_> {
     ///
     /// # Errors
     /// See [`Self::remove`].
-    pub async fn remove_finished(self, id: StreamId) -> Result<bool, JetStreamUnavailable> {
-        self.sweep_in_task(id, Pace::Spaced).await
-    }
-
-    /// A caller that gives up must not end a sweep between the proposal of a record and its commit.
-    async fn sweep_in_task(self, id: StreamId, pace: Pace) -> Result<bool, JetStreamUnavailable> {
+    pub async fn remove_finished(self, id: StreamId, cause: SweepCause) -> Result<bool, JetStreamUnavailable> {
+        // A caller that gives up must not end it between the proposal of a record and its commit.
         let broker = self.broker.clone();
-        let sweeping = tokio::spawn(async move { broker.jetstream().sweep_in_turn(id, pace).await });
+        let sweeping = tokio::spawn(async move { broker.jetstream().sweep_in_turn(id, cause).await });
         sweeping.await.map_err(JetStreamUnavailable::because)?
     }
 
     #[boxed]
-    async fn sweep_in_turn(self, id: StreamId, pace: Pace) -> Result<bool, JetStreamUnavailable> {
+    async fn sweep_in_turn(self, id: StreamId, cause: SweepCause) -> Result<bool, JetStreamUnavailable> {
         let asked_at = Instant::now();
         let replica = self.leading_replica(id).await?;
         let stream = self.stream(replica.route().stream.as_str());
@@ -117,10 +116,10 @@ impl JetStreamCalls<'_> {
             let mut last = timeout_at(deadline, last_sweep.lock()).await.map_err(too_late)?;
             let settings = replica.jetstream_settings().filter(|settings| settings.removes_finished());
             let Some(settings) = settings.filter(|_| last.began_at <= Some(asked_at)) else { return Ok(false) };
-            let due_at = if self.is_held_by_backup(id) {
+            let due_at = if cause != SweepCause::Change && self.is_held_by_backup(id) {
                 Some(Instant::now() + BACKUP_LOOK_INTERVAL)
             } else {
-                last.removed_at.filter(|_| pace == Pace::Spaced).map(|at| at + RECORD_INTERVAL_MIN)
+                last.removed_at.filter(|_| cause != SweepCause::Room).map(|at| at + RECORD_INTERVAL_MIN)
             };
             let Some(due_at) = due_at.filter(|at| *at > Instant::now()) else {
                 *last = self.sweep(id, &replica, settings, &last).await?;
@@ -196,7 +195,7 @@ impl JetStreamCalls<'_> {
     /// Sweeps for the publishes that wait for room.
     async fn make_room(self, id: StreamId, replica: &Arc<Partition>) -> Result<RoomAnswer, JetStreamUnavailable> {
         replica.until_indexed().await.map_err(JetStreamUnavailable::because)?;
-        self.sweep_in_task(id, Pace::Urgent).await?;
+        self.remove_finished(id, SweepCause::Room).await?;
         let last_sweep = self.node.sweeps.of(id);
         let last = last_sweep.lock().await;
         Ok(if last.limits.is_some() { RoomAnswer::SweptUpTo(last.end) } else { RoomAnswer::Failed })

@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::JetStreamUnavailable;
-use super::retention::answer_room_requests;
+use super::retention::{SweepCause, answer_room_requests};
 use crate::broker::Broker;
 use crate::node::Node;
 
@@ -198,7 +198,7 @@ impl Removals {
     async fn try_to_write(self, broker: &Broker, id: StreamId) -> Result<bool, JetStreamUnavailable> {
         let streams = broker.jetstream();
         let had_expired = self.of_expired && streams.remove_expired(id).await?;
-        let had_finished = self.of_finished && streams.remove_finished(id).await?;
+        let had_finished = self.of_finished && streams.remove_finished(id, SweepCause::Routine).await?;
         // Any record names the replaced messages too.
         if self.of_replaced && !had_expired && !had_finished {
             streams.remove(id, &OffsetSet::default(), Erasure::WhenWorthwhile).await?;

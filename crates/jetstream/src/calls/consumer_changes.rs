@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use liftbridge_auth::Action;
 use liftbridge_boxed::boxed;
-use liftbridge_broker::{Queue, QueuedStream, UseQueue};
+use liftbridge_broker::{Queue, QueuedStream, SweepCause, UseQueue};
 use liftbridge_nats::ApiError;
 use liftbridge_subject_index::SubjectFilter;
 use liftbridge_types::{GroupId, JetStreamSettings, Offset};
@@ -100,7 +100,7 @@ impl Calling {
             return Err(ApiError::new(400, 10026, "maximum consumers limit reached"));
         }
         // It must not get the messages that were finished, or that had no consumer, a moment ago.
-        self.remove_finished(stream).await?;
+        self.remove_finished(stream, SweepCause::Change).await?;
         let start = self.start_of(stream, config).await?;
         let created = if config.needs_queue(&stream.config) {
             let name = GroupId::new(queue_name).map_err(invalid_consumer)?;
@@ -190,7 +190,7 @@ impl Calling {
             Storage::Queue(queue) => {
                 let mut after = Queue::clone(queue);
                 if config.filter() != *before.filter {
-                    self.remove_finished(stream).await?;
+                    self.remove_finished(stream, SweepCause::Change).await?;
                 }
                 // The messages that it has passed for their subjects would count as finished, and be removed. So it
                 // begins anew with all that the stream still has.

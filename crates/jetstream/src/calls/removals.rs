@@ -2,7 +2,7 @@
 
 use liftbridge_auth::Action;
 use liftbridge_boxed::boxed;
-use liftbridge_broker::{RemoveMessages, TrimStream};
+use liftbridge_broker::{RemoveMessages, SweepCause, TrimStream};
 use liftbridge_nats::ApiError;
 use liftbridge_types::{LogPosition, Offset};
 use serde_json::{Value, json};
@@ -81,11 +81,11 @@ impl Calling {
     }
 
     /// Has the messages removed that acks have finished. The leader would do that within a second.
-    pub(super) async fn remove_finished(&self, stream: &Stream) -> Result<(), ApiError> {
+    pub(super) async fn remove_finished(&self, stream: &Stream, cause: SweepCause) -> Result<(), ApiError> {
         if stream.config.retention == Retention::Limits || !stream.takes_publishers() {
             return Ok(());
         }
-        self.ask_leader(stream.id(), &RemoveFinished { stream: stream.id().get() }).await
+        self.ask_leader(stream.id(), &RemoveFinished::new(stream.id(), cause)).await
     }
 
     pub(super) fn check_removals_level(&self) -> Result<(), ApiError> {

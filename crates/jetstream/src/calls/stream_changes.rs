@@ -4,7 +4,7 @@ use liftbridge_auth::Action;
 use liftbridge_boxed::boxed;
 use liftbridge_broker::{
     AlterStream, ChangeStreamError, CreateStream, CreateStreamError, DeleteStream, MoveReplicas, ReplicaChange,
-    ReplicationFactor,
+    ReplicationFactor, SweepCause,
 };
 use liftbridge_nats::ApiError;
 use liftbridge_types::{JetStreamSettings, Subject};
@@ -68,7 +68,7 @@ impl Calling {
 
         // From now on, finished messages would stay, and count against the limits.
         if config.retention != before.config.retention {
-            self.remove_finished(&before).await?;
+            self.remove_finished(&before, SweepCause::Change).await?;
         }
         // What a limit hides must not return when the limit is raised. The second time covers what it hid in between.
         if before.config.has_limit() {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::{FutureExt, StreamExt, stream};
 use liftbridge_auth::Action;
 use liftbridge_boxed::boxed;
+use liftbridge_broker::SweepCause;
 use liftbridge_gate::Need;
 use liftbridge_nats::{API_LEVEL, ApiError};
 use liftbridge_types::BrokerId;
@@ -93,7 +94,7 @@ impl Calling {
         let stream = self.stream_for(Action::FetchMetadata, name).await?;
         let request: InfoRequest = json::parse(request)?;
         // The state follows the client's acks, as in nats-server. A stream that cannot be written still has a state.
-        let _ = timeout(FINISHED_TIMEOUT, self.remove_finished(&stream)).await;
+        let _ = timeout(FINISHED_TIMEOUT, self.remove_finished(&stream, SweepCause::Routine)).await;
         let subject = optional_subject(&request.subjects_filter)?;
         // Subjects are a part of the messages.
         if subject.is_some() {

@@ -2,7 +2,7 @@
 
 use futures_util::future::BoxFuture;
 use liftbridge_auth::Owner;
-use liftbridge_broker::{IndexEffort, Purge};
+use liftbridge_broker::{IndexEffort, Purge, SweepCause};
 use liftbridge_subject_index::{Erasure, NotLoaded, SubjectFilter, SubjectIndex};
 use liftbridge_types::{Offset, StreamId};
 use serde::{Deserialize, Serialize};
@@ -30,7 +30,14 @@ impl Question for StoreLimited {
 /// Has the messages removed that no consumer needs any more.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RemoveFinished {
-    pub(crate) stream: u64,
+    stream: u64,
+    is_for_change: bool,
+}
+
+impl RemoveFinished {
+    pub(crate) fn new(stream: StreamId, cause: SweepCause) -> Self {
+        Self { stream: stream.get(), is_for_change: cause == SweepCause::Change }
+    }
 }
 
 impl Question for RemoveFinished {
@@ -38,7 +45,10 @@ impl Question for RemoveFinished {
     type Answer = ();
 
     fn answer<'a>(&'a self, service: &'a Service, _owner: Option<&'a Owner>) -> BoxFuture<'a, Answered<()>> {
-        Box::pin(async { service.broker.jetstream().remove_finished(StreamId::new(self.stream)).await.map(drop) })
+        let cause = if self.is_for_change { SweepCause::Change } else { SweepCause::Routine };
+        Box::pin(async move {
+            service.broker.jetstream().remove_finished(StreamId::new(self.stream), cause).await.map(drop)
+        })
     }
 }
 

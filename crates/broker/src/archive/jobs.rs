@@ -133,8 +133,7 @@ impl Led {
         if is_held && has_news {
             round.trouble = round.trouble.take().or_else(|| lack.clone());
         }
-        let (keys, none) = (node.replicas.host.keys(), BTreeSet::new());
-        let old_keys = archived.as_ref().map_or(&[][..], |pointer| &pointer.master_keys);
+        let none = BTreeSet::new();
         let job = Job {
             partition: name,
             definition: stream.definition(),
@@ -149,20 +148,12 @@ impl Led {
             has_removal_records: JetStreamSettings::has_removals_in(&settings.topic_configs),
             needs_compacting: settings.compact_enabled && !is_held && node.compacted_archives.holds_back(key, &agreed),
             is_encrypted: settings.encryption,
-            rewraps: lack.is_none()
-                && old_keys.iter().any(|id| !keys.is_current(id))
-                && old_keys.iter().all(|id| keys.ids().contains(id)),
+            rewraps: lack.is_none() && archived.is_some_and(|pointer| has_keys_to_rewrap(node, &pointer)),
             damaged: if is_held { &none } else { &orders.damaged },
             now: node.replicas.clock.now(),
         };
         let at_end = if is_held_back { Progress::HeldBack } else { Progress::Done };
-        if round.add(&job).await? {
-            return Ok(Progress::Partly);
-        }
-        if let Some(request) = orders.backup {
-            node.backup_hold.note_uploaded(request, self.stream.id);
-        }
-        Ok(at_end)
+        Ok(if round.add(&job).await? { Progress::Partly } else { at_end })
     }
 
     fn agreed(&self, node: &Node) -> Option<(PartitionName, AgreedPartition, Arc<Stream>)> {
@@ -175,6 +166,13 @@ impl Led {
             Arc::clone(stream),
         ))
     }
+}
+
+/// Whether the archive needs a former master key, and this server has all that it needs.
+fn has_keys_to_rewrap(node: &Node, pointer: &ArchivePointer) -> bool {
+    let keys = node.replicas.host.keys();
+    let used = &pointer.master_keys;
+    used.iter().any(|id| !keys.is_current(id)) && used.iter().all(|id| keys.ids().contains(id))
 }
 
 /// The limits of retention. A clock that may be wrong removes nothing for its age.

@@ -226,7 +226,12 @@ async fn upload_to_goals(
         let mut is_waiting = true;
         for mut led in std::mem::take(open) {
             match led.add_to(&mut round, node, orders).await? {
-                Progress::Done => continue,
+                Progress::Done => {
+                    if let Some(request) = orders.backup {
+                        node.backup_hold.note_uploaded(request, led.stream.id);
+                    }
+                    continue;
+                }
                 Progress::NotReady if Instant::now() > deadline => {
                     round
                         .trouble

@@ -153,7 +153,7 @@ impl JetStreamCalls<'_> {
             };
             has_removed = self.remove_selected(id, None, changed, select).await? > 0;
         }
-        // Otherwise finished messages may look like needed ones, and would push those over a limit.
+        // Without a removal record or a consumer's state, finished messages would push needed ones over a limit.
         let may_lack_record = replica.is_replicated() && self.has_damage(id).await?;
         if !may_lack_record && sweep.consumers.values().all(|needs| needs.head.is_some()) {
             let may_have_grown = last.end != sweep.end && settings.subject_discard == DiscardPolicy::Old;

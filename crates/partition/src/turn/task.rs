@@ -193,7 +193,7 @@ impl<'a> Turn<'a> {
     /// Stores or refuses the publishes that have waited for room.
     fn store_waiting(&mut self, answer: RoomAnswer) {
         let Some(replica) = self.core.state.replica() else { return };
-        let mut waiting = replica.open.waiting_for_room.take(answer);
+        let mut waiting = Vec::from_iter(replica.open.waiting_for_room.take(answer).into_iter().map(Event::Publish));
         let mut events = waiting.drain(..);
         if let Some(Event::Publish(first)) = events.next() {
             self.store(first, &mut events, &mut Buffers::default());

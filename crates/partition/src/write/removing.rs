@@ -10,13 +10,16 @@ use std::time::Duration;
 
 use liftbridge_subject_index::{Erasure, OffsetSet, SubjectIndex};
 use liftbridge_types::Offset;
+use parking_lot::MutexGuard;
 use tokio::time::timeout;
 
 use crate::errors::{JetStreamRefusal, PublishError};
 use crate::partition::Partition;
+use crate::state::Core;
 use crate::turn::{Command, Event};
 use crate::write::proposal::Proposal;
 use crate::write::publish_reply::PublishReply;
+use crate::write::room_requests::RoomAnswer;
 
 /// How long a removal waits for the log to settle, and for how long publishers wait for it at most.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -45,6 +48,22 @@ impl Partition {
         self.mailbox.lock().keep_publishes_back();
         let _kept_back = KeptBack(self);
         timeout(TIMEOUT, self.write_removal(offsets, erasure)).await.map_err(|_| PublishError::NotCommitted)?
+    }
+
+    /// Whether publishes wait for room. During a turn it says yes, instead of waiting for its end.
+    pub(crate) fn may_wait_for_room(&self) -> bool {
+        let has_none = |mut core: MutexGuard<'_, Core>| {
+            core.state.replica().is_none_or(|replica| replica.open.waiting_for_room.is_empty())
+        };
+        self.jetstream_settings().is_some_and(|it| it.removes_finished()) && !self.core.try_lock().is_some_and(has_none)
+    }
+
+    /// Stores or refuses the publishes that have waited for room.
+    pub async fn end_wait_for_room(self: &Arc<Self>, answer: RoomAnswer) {
+        let Some(indexing) = self.context.indexing.get() else { return };
+        // No message may come between the plan for a removal record and that record.
+        let _removing = indexing.removing.lock().await;
+        self.command(Command::EndWaitForRoom(answer)).await;
     }
 
     /// Whether nothing that this index has hidden or replaced may be made final now, because a repair of the log may

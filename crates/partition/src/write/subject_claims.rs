@@ -8,7 +8,7 @@ use liftbridge_types::{JetStreamSettings, Message, Offset, Subject, TIME_TO_LIVE
 
 use crate::errors::{JetStreamRefusal, PublishError};
 use crate::requests::Publish;
-use crate::write::waiting_for_room::RoomAnswer;
+use crate::write::room_requests::RoomAnswer;
 
 const LAST_SEQUENCE_HEADER: &str = "Nats-Expected-Last-Sequence";
 const LAST_SUBJECT_SEQUENCE_HEADER: &str = "Nats-Expected-Last-Subject-Sequence";

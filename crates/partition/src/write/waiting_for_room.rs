@@ -3,26 +3,11 @@
 //! Some of its messages may be finished, and only the broker knows which. So the partition asks the broker to remove
 //! those, and refuses a publish only if it still does not fit. Later publishes wait behind it, to keep their order.
 
-use std::sync::Arc;
-
-use liftbridge_types::{Offset, StreamId};
-use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::Notify;
+use liftbridge_types::StreamId;
 
 use crate::errors::PublishError;
-use crate::partition::Partition;
-use crate::state::Core;
-use crate::turn::{Command, Event};
 use crate::write::proposal::Proposal;
-
-/// How the broker has answered a request for room.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RoomAnswer {
-    /// No message before this offset is finished, or beyond a limit.
-    SweptUpTo(Offset),
-    /// It cannot tell which messages are finished, or cannot remove them.
-    Failed,
-}
+use crate::write::room_requests::{RoomAnswer, RoomRequests};
 
 /// The publishes of one partition. The limit on waiting bytes bounds them.
 #[derive(Debug, Default)]
@@ -45,18 +30,17 @@ impl WaitingForRoom {
     pub(crate) fn ask(&mut self, requests: &RoomRequests, stream: StreamId) {
         if self.asked_count == 0 && !self.is_empty() {
             self.asked_count = self.proposals.len();
-            requests.streams.lock().push(stream);
-            requests.added.notify_one();
+            requests.add(stream);
         }
     }
 
     /// Takes all publishes out, after the broker's answer.
-    pub(crate) fn take(&mut self, answer: RoomAnswer) -> Vec<Event> {
+    pub(crate) fn take(&mut self, answer: RoomAnswer) -> Vec<Proposal> {
         let Self { mut proposals, asked_count } = std::mem::take(self);
         for proposal in proposals.iter_mut().take(asked_count) {
             proposal.claims.subjects.room_answer = Some(answer);
         }
-        proposals.into_iter().map(Event::Publish).collect()
+        proposals
     }
 
     /// Call this when the leadership ends. None of them is stored.
@@ -64,38 +48,5 @@ impl WaitingForRoom {
         for proposal in std::mem::take(self).proposals {
             proposal.reply.answer(Err(PublishError::NotLeader));
         }
-    }
-}
-
-/// The streams of a server whose publishes wait for room. Each request must get one [`Partition::end_wait_for_room`].
-#[derive(Debug, Default)]
-pub struct RoomRequests {
-    streams: Mutex<Vec<StreamId>>,
-    added: Notify,
-}
-
-impl RoomRequests {
-    /// Waits for requests, and takes them. Cancel safe.
-    pub async fn take(&self) -> Vec<StreamId> {
-        self.added.notified().await;
-        std::mem::take(&mut self.streams.lock())
-    }
-}
-
-impl Partition {
-    /// It does not wait for a turn, and says yes during one.
-    pub(crate) fn may_wait_for_room(&self) -> bool {
-        let has_none = |mut core: MutexGuard<'_, Core>| {
-            core.state.replica().is_none_or(|replica| replica.open.waiting_for_room.is_empty())
-        };
-        self.jetstream_settings().is_some_and(|it| it.removes_finished()) && !self.core.try_lock().is_some_and(has_none)
-    }
-
-    /// Stores or refuses the publishes that have waited for room.
-    pub async fn end_wait_for_room(self: &Arc<Self>, answer: RoomAnswer) {
-        let Some(indexing) = self.context.indexing.get() else { return };
-        // No message may come between the plan for a removal record and that record.
-        let _removing = indexing.removing.lock().await;
-        self.command(Command::EndWaitForRoom(answer)).await;
     }
 }

@@ -15,8 +15,8 @@ use crate::write::accepted::Accepted;
 use crate::write::pending_replies::PendingReply;
 use crate::write::proposal::Proposal;
 use crate::write::publish_reply::PublishReply;
+use crate::write::room_requests::RoomAnswer;
 use crate::write::subject_claims::{Condition, SizedSubject, SubjectClaims};
-use crate::write::waiting_for_room::RoomAnswer;
 
 /// The admission of publishes bounds what is not committed. This is a second bound, for a turn's time.
 const UNCOMMITTED_BYTES_MAX: usize = 128 * 1024 * 1024;

@@ -5,6 +5,7 @@ Differs: a removal takes a sequence here. So both sides number the acknowledged 
 
 import random
 import time
+from fnmatch import fnmatch
 
 import pytest
 from bad_input import SECOND
@@ -167,9 +168,13 @@ class Session:
     def publish(self):
         subject = self.one_of(*SUBJECTS)
         headers = self.one_of(*[[]] * 8, [("Nats-Rollup", "sub")], [("Nats-TTL", "1h")])
-        # Differs: if the stream is full, nats-server discards an old message although the rollup makes room.
         if self.config["retention"] != "limits" and self.theirs.state()["messages"] == self.config["max_msgs"]:
+            # Differs: nats-server discards an old message although a rollup makes room.
             headers = [header for header in headers if header[0] != "Nats-Rollup"]
+            # Differs: it acknowledges a message without interest, where we refuse it.
+            has_consumer = any(fnmatch(subject, CONSUMER_FILTERS[name].replace(">", "*")) for name in self.consumers)
+            if self.config["retention"] == "interest" and self.config["discard"] == "new" and not has_consumer:
+                return
         expected = {}
         # Differs: the error of a request with several faults.
         if not headers and self.random.random() < 0.3:

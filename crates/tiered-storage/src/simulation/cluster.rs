@@ -342,6 +342,17 @@ async fn an_upload_that_retention_overtakes_is_not_complete() {
     }
 }
 
+/// Takes every commit, and keeps the ends of its pointers.
+#[derive(Default)]
+struct CommittedEnds(Mutex<Vec<u64>>);
+
+impl Committer for CommittedEnds {
+    fn commit(&self, command: CommitArchive) -> BoxFuture<'_, Result<(), String>> {
+        self.0.lock().extend(command.partitions.iter().map(|partition| partition.pointer.end.get()));
+        Box::pin(async { Ok(()) })
+    }
+}
+
 #[tokio::test]
 async fn an_upload_of_a_log_with_removal_records_goes_on_to_its_end() {
     for (has_removal_records, end) in [(false, 6), (true, 10)] {
@@ -349,9 +360,10 @@ async fn an_upload_of_a_log_with_removal_records_goes_on_to_its_end() {
         let log = Log { cluster: &cluster, server: 0, partition: 0 };
         let damaged = BTreeSet::new();
         let job = Job { has_removal_records, goal: Offset::new(6), ..cluster.job(0, &log, &damaged) };
-        let mut round = uploads.begin(&cluster);
+        let ends = CommittedEnds::default();
+        let mut round = uploads.begin(&ends);
         assert!(!round.add(&job).await.unwrap());
         round.commit(None).await.unwrap();
-        assert_eq!(cluster.job(0, &log, &damaged).pointer.unwrap().end, Offset::new(end));
+        assert_eq!(*ends.0.lock(), [end]);
     }
 }

@@ -155,6 +155,8 @@ impl Pair {
         }
         if dice.percent(50) {
             story.push("the link is cut for a moment".to_owned());
+            // A link that is cut before it has listed the source's streams has no mirror that could wait.
+            us.until_state("app-events", "copying").await;
             eu.proxy.cut(true);
             us.until_state("app-events", "waiting").await;
             assert!(!us.client.links().check(Some("eu"), None).await.unwrap().is_ready, "{story:?}");

@@ -60,21 +60,28 @@ fn check_stored(history: &History) -> Verdict {
 
 /// A conditional put follows the message that it expects, and is refused only for another one.
 fn check_conditions(history: &History) -> Verdict {
-    let fates = Fates::of(history, Stream::Store);
-    for fate in fates.iter() {
-        let Some(expected) = fate.put.expected_sequence else { continue };
-        let mut between = fates.of_subject(&fate.put.subject).filter(|it| it.sequence > expected);
-        if let Some(other) =
-            between.rfind(|it| it.sequence < fate.sequence).filter(|it| !it.may_go_by_itself_before(fate.stored_by))
-        {
-            return Err(format!("sequence {} expects {expected}, and follows {}", fate.sequence, other.sequence));
-        }
-    }
+    check_none_passed_over(history, |put| put.kind != PutKind::Expiring)?;
     for (number, operation) in history.operations.iter().enumerate() {
         if let (Call::Put(put), Some(Answer::Last(last))) = (&operation.call, operation.answer())
             && put.expected_sequence == Some(*last)
         {
             return Err(format!("put {number} is refused, although {last} is the sequence that it expects"));
+        }
+    }
+    Ok(())
+}
+
+/// A conditional put is stored only if the later messages of its subject than the expected one are gone.
+fn check_none_passed_over(history: &History, is_checked: fn(&Put) -> bool) -> Verdict {
+    let fates = Fates::of(history, Stream::Store);
+    for fate in fates.iter() {
+        let Some(expected) = fate.put.expected_sequence else { continue };
+        let mut between = fates.of_subject(&fate.put.subject).filter(|it| it.sequence > expected);
+        if let Some(other) = between
+            .rfind(|it| it.sequence < fate.sequence)
+            .filter(|it| is_checked(it.put) && !it.may_go_by_itself_before(fate.stored_by))
+        {
+            return Err(format!("sequence {} expects {expected}, and follows {}", fate.sequence, other.sequence));
         }
     }
     Ok(())
@@ -86,7 +93,9 @@ fn check_kept(history: &History) -> Verdict {
 }
 
 fn check_not_expired_early(history: &History) -> Verdict {
-    check_absences(history, |put| put.kind == PutKind::Expiring)
+    let is_expiring = |put: &Put| put.kind == PutKind::Expiring;
+    check_absences(history, is_expiring)?;
+    check_none_passed_over(history, is_expiring)
 }
 
 fn check_absences(history: &History, is_checked: fn(&Put) -> bool) -> Verdict {

@@ -17,7 +17,7 @@ import httpx
 from raw_requests import Connection, batch
 from server import PLAIN_HTTP
 
-COMMANDS_PAGE = Path(__file__).parents[2] / "docs/commands.md"
+COMMANDS_PAGE = Path(__file__).parents[2] / "docs/reference/commands.md"
 
 
 @dataclass

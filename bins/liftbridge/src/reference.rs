@@ -1,4 +1,4 @@
-//! Keeps `docs/commands.md` equal to the command line.
+//! Keeps `docs/reference/commands.md` equal to the command line.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -94,9 +94,9 @@ fn text(help: Option<&StyledStr>) -> String {
 
 #[test]
 fn the_reference_follows_the_help_texts() {
-    let (path, page) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/commands.md"), page());
+    let (path, page) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/commands.md"), page());
     if std::fs::read_to_string(&path).ok().as_ref() != Some(&page) {
         std::fs::write(&path, page).unwrap();
-        panic!("docs/commands.md did not follow the help texts and was written anew: commit it");
+        panic!("docs/reference/commands.md did not follow the help texts and was written anew: commit it");
     }
 }

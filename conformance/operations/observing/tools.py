@@ -84,7 +84,7 @@ def running(*command, until):
 
 
 def write_certificate(directory, name, days):
-    """Writes a certificate for 127.0.0.1, as docs/configuration.md does. Returns its path and that of its key."""
+    """Writes a certificate for 127.0.0.1, as docs/reference/configuration.md does. Returns its path and that of its key."""
     certificate, key = directory / f"{name}.pem", directory / f"{name}-key.pem"
     command = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
     command += ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=critical,CA:FALSE"]

@@ -7,7 +7,7 @@ use clap::{ArgAction, Parser};
 /// The Liftbridge server: durable, replicated streams of messages.
 ///
 /// Starts without any flag. Settings come from flags, then LIFTBRIDGE_ environment variables, then the file; see
-/// docs/configuration.md.
+/// docs/reference/configuration.md.
 #[derive(Clone, Debug, Default, Parser)]
 #[command(name = "liftbridged", version, disable_version_flag = true)]
 pub(crate) struct Arguments {

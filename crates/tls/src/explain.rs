@@ -7,7 +7,7 @@ use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerInco
 
 /// The command that makes a certificate which every client accepts.
 const GOOD_CERTIFICATE: &str = "`openssl req -x509` with `-addext subjectAltName=DNS:HOST` and `-addext basicConstraints=critical,CA:FALSE` \
-     makes a good one, see `Certificates` in docs/configuration.md";
+     makes a good one, see `Certificates` in docs/reference/configuration.md";
 
 /// Explains why a handshake failed. `error` is the result of the attempt to connect.
 pub fn explain_handshake(error: &io::Error) -> String {

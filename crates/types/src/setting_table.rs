@@ -10,7 +10,7 @@
 //!    `tests/tests/system/fixtures.rs`.
 //! 3. Read it where it has its effect, with [`TopicConfigs::get_or_default`].
 //! 4. Add some values to `conformance/kafka/test_stream_settings.py`, and run it with `RECORD=1`.
-//!    `cargo test -p liftbridge` regenerates `docs/commands.md`.
+//!    `cargo test -p liftbridge` regenerates `docs/reference/commands.md`.
 //!
 //! [`SettingOverrides`]: crate::SettingOverrides
 //! [`TopicConfigs::get_or_default`]: crate::TopicConfigs::get_or_default

@@ -1,4 +1,4 @@
-//! What a single node answers: codes, texts and contents, per operation (see `docs/internals/api-behaviour.md`).
+//! What a single node answers: codes, texts and contents, per operation (see `docs/reference/grpc.md`).
 
 mod altering;
 mod compaction;

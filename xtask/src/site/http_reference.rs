@@ -1,4 +1,4 @@
-//! Keeps `docs/http-api.md` equal to the OpenAPI description that the server hands out.
+//! Keeps `docs/reference/http-api.md` equal to the OpenAPI description that the server hands out.
 
 use std::fs;
 
@@ -10,7 +10,7 @@ const INTRODUCTION: &str = "\
 # HTTP API
 
 This page is generated from the OpenAPI description that each server has at `/openapi.json`. Begin with the
-[guide to HTTP](http.md). The [schema registry](schemas.md) has Confluent's REST API on the same port.
+[guide to HTTP](../http.md). The [schema registry](../schemas.md) has Confluent's REST API on the same port.
 ";
 const METHODS: [&str; 5] = ["get", "post", "put", "patch", "delete"];
 
@@ -132,10 +132,10 @@ fn elements(value: &Value) -> impl Iterator<Item = &Value> {
 #[test]
 fn the_page_follows_the_openapi_description() {
     let api = serde_json::from_slice(&fs::read(root().join("crates/http/src/openapi.json")).unwrap()).unwrap();
-    let path = root().join("docs/http-api.md");
+    let path = root().join("docs/reference/http-api.md");
     let page = page(&api);
     if fs::read_to_string(&path).ok().as_ref() != Some(&page) {
         fs::write(path, page).unwrap();
-        panic!("docs/http-api.md did not follow the OpenAPI description and was written anew: commit it");
+        panic!("docs/reference/http-api.md did not follow the OpenAPI description and was written anew: commit it");
     }
 }

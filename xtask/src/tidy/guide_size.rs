@@ -4,7 +4,7 @@
 const WORDS_MAX: usize = 50_000;
 /// The internals and the reference are for looking things up.
 const NOT_GUIDES: [&str; 5] =
-    ["docs/internals/", "docs/commands.md", "docs/configuration.md", "docs/http-api.md", "docs/known-issues.md"];
+    ["docs/internals/", "docs/reference/commands.md", "docs/reference/configuration.md", "docs/reference/http-api.md", "docs/known-issues.md"];
 
 #[derive(Default)]
 pub(super) struct GuideSize {

@@ -1,7 +1,7 @@
 //! A cursor as a record of the stream `__cursors`: its key, its partition and its value.
 //!
 //! ```text
-//! key:    "{cursor},{stream},{partition}"        decides the partition (docs/internals/api-behaviour.md)
+//! key:    "{cursor},{stream},{partition}"        decides the partition (docs/reference/grpc.md)
 //!         and ";{bytes of the stream's name}"    behind it where that has commas: else two cursors could have one key
 //! value:  | version: 1 (u8) | position (i64, little-endian) | stream id (u64, little-endian) |
 //!         and of a group that was moved | begins: 0 or 1 (u8) | end (u64, little-endian) |

@@ -1,4 +1,4 @@
-//! The documentation of all flags and settings. docs/configuration.md is a copy of it.
+//! The documentation of all flags and settings. docs/reference/configuration.md is a copy of it.
 
 use std::fmt;
 
@@ -16,7 +16,7 @@ const INTRODUCTION: &str = "\
 # Configuration
 
 `liftbridged` starts without any configuration. A flag wins over an environment variable, a variable over the YAML file of
-`--config`, and the file over the defaults below. [production.md](production.md) has a whole file for three machines.
+`--config`, and the file over the defaults below. [production.md](../production.md) has a whole file for three machines.
 
 - In the file, names may be nested, dotted or a mix of both, in any case: `streams.retention.max.bytes: 1024` is the same
   as `streams: {retention.max: {bytes: 1024}}`. An unknown name stops the start, with the nearest known one.
@@ -65,8 +65,8 @@ liftbridge-admin --address localhost --tls-ca cert.pem streams list
 const SIGNALS: &str = "
 ## Signals
 
-SIGTERM and SIGINT [stop the server](operations.md#stopping), and a second one stops it at once. SIGHUP
-[reloads](operations.md#changing-the-configuration) settings, certificates, and the files of users and rules.
+SIGTERM and SIGINT [stop the server](../operations.md#stopping), and a second one stops it at once. SIGHUP
+[reloads](../operations.md#changing-the-configuration) settings, certificates, and the files of users and rules.
 ";
 
 impl fmt::Display for Documentation {
@@ -111,14 +111,14 @@ mod tests {
 
     #[test]
     fn the_page_in_the_repository_is_the_one_that_is_printed() {
-        let found = page("configuration.md");
+        let found = page("reference/configuration.md");
         let expected = Documentation { flags: crate::arguments::flags() }.to_string();
-        assert!(found == expected, "run `liftbridged --settings >docs/configuration.md`");
+        assert!(found == expected, "run `liftbridged --settings >docs/reference/configuration.md`");
     }
 
     #[test]
     fn the_list_of_limits_has_the_defaults_of_its_settings() {
-        let pages = [page("limits.md"), page("internals/limits.md")];
+        let pages = [page("reference/limits.md"), page("internals/limits.md")];
         let rows = pages.iter().flat_map(|page| page.lines()).map(|row| Vec::from_iter(row.split(" | ")));
         let mut compared = 0;
         for row in rows.filter(|cells| cells.len() > 3 && cells[1].starts_with('`') && cells[2].starts_with('`')) {

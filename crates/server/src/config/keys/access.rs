@@ -9,7 +9,7 @@ pub(super) const KEYS: &[Key] = &[
         Kind::Flag,
         "false",
         "Enforce the rules on this server, whatever the cluster's mode is. A cluster that is founded with it begins \
-         in `enforce`. See [security.md](security.md).",
+         in `enforce`. See [security.md](../security.md).",
     ),
     unset(
         "auth.superusers",

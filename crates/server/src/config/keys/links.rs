@@ -7,7 +7,7 @@ pub(super) const KEYS: &[Key] = &[
     unset(
         "links.directory",
         Kind::Path,
-        "Directory with a folder for each [link](links.md#tls-logins-and-rights) that needs certificates or a login.",
+        "Directory with a folder for each [link](../links.md#tls-logins-and-rights) that needs certificates or a login.",
     ),
     works(
         "limits.links.bytes",

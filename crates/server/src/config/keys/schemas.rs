@@ -8,7 +8,7 @@ pub(super) const KEYS: &[Key] = &[
         "schemas.registry",
         Kind::Text,
         "internal",
-        "The registry of [schemas](schemas.md): `internal` (the cluster's own), `off`, or the URL of one with \
+        "The registry of [schemas](../schemas.md): `internal` (the cluster's own), `off`, or the URL of one with \
          Confluent's API. The same on all servers.",
     ),
     unset(

@@ -27,7 +27,7 @@ pub(super) const KEYS: &[Key] = &[
         "tls.client.authz.enabled",
         Kind::Flag,
         "false",
-        "Decide what clients may do by the Casbin files of the Go server alone, see [Policy files](policy-files.md).",
+        "Decide what clients may do by the Casbin files of the Go server alone, see [Policy files](../policy-files.md).",
     ),
     unset("tls.client.authz.model", Kind::Path, "Casbin's model. Read again on SIGHUP."),
     unset("tls.client.authz.policy", Kind::Path, "The rules for that model, CSV. Read again on SIGHUP."),

@@ -11,7 +11,7 @@ pub(super) const KEYS: &[Key] = &[
         Kind::List,
         "agreed",
         "Where users are looked up, in this order: any of `agreed` (the cluster's own users), `file`, `ldap`, `sql` \
-         and `oidc`. See [User stores](user-stores.md).",
+         and `oidc`. See [User stores](../user-stores.md).",
     ),
     unset("auth.file", Kind::Path, "File with a line `name:verifiers` for each user. Read again on SIGHUP."),
     unset(

@@ -1,4 +1,5 @@
-// Command franz drives any server of Kafka's protocol with franz-go, for `cargo xtask bench versus` and `neighbours`.
+// Command franz drives any server of Kafka's protocol with franz-go, for `cargo xtask bench versus`, `neighbours`
+// and `sizing`.
 //
 // Each call does one step: create, configure, publish, read or delete. The steps publish and read print one line with the
 // seconds, the messages, the bytes and the requests. The time begins when the clients are connected. With a rate,
@@ -43,7 +44,8 @@ var (
 	producers  = flag.Int("producers", 1, "producers that share the messages")
 	batchBytes = flag.Int("batch-bytes", 1_000_000, "most bytes of a batch")
 	messages   = flag.Int("messages", 0, "number of messages")
-	rate       = flag.Int("rate", 0, "messages a second, sent without lingering; 0 = as many as possible")
+	rate       = flag.Int("rate", 0, "messages a second; 0 = as many as possible")
+	linger     = flag.Duration("linger", 0, "with a rate, how long a producer waits to fill a batch")
 	keys       = flag.Int("keys", 0, "number of different keys; 0 = messages have none")
 	config     = flag.String("config", "", "NAME=VALUE of a topic config, for create and configure")
 	size       = flag.Int("size", 256, "bytes of a message")
@@ -189,7 +191,7 @@ func publish(ctx context.Context) error {
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(bufferedRecords)}
 	var waits []time.Duration
 	if *rate > 0 {
-		options = append(options, kgo.ProducerLinger(0), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
+		options = append(options, kgo.ProducerLinger(*linger), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 		waits = make([]time.Duration, *messages)
 	}
 	clients := make([]*kgo.Client, *producers)

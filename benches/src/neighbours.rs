@@ -16,9 +16,10 @@ use clap::Args;
 pub use report::Report;
 
 use crate::go_program::GoProgram;
-use crate::neighbours::report::{Measured, Waits};
+use crate::neighbours::report::Measured;
 use crate::neighbours::stage::{STEADY_TOPIC, Server, Stage};
 use crate::neighbours::table::{NEIGHBOURS, Neighbour};
+use crate::waits::Waits;
 use crate::{Failure, directory};
 
 const STEADY_SECONDS: u32 = 6;

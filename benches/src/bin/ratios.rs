@@ -6,11 +6,11 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, ValueEnum};
 use liftbridge_benches::{
-    Failure, NeighboursArguments, Scale, Table, VersusArguments, measure_builds, measure_cluster, measure_compaction,
-    measure_cursors, measure_groups, measure_grpc, measure_history, measure_idempotence, measure_idle, measure_links,
-    measure_log, measure_misbehaving, measure_moves, measure_mqtt, measure_nats, measure_neighbours, measure_planner,
-    measure_publish, measure_queues, measure_recovery, measure_schemas, measure_stored_forms, measure_subjects,
-    measure_versus,
+    Failure, NeighboursArguments, Scale, SizingArguments, Table, VersusArguments, measure_builds, measure_cluster,
+    measure_compaction, measure_cursors, measure_groups, measure_grpc, measure_history, measure_idempotence,
+    measure_idle, measure_links, measure_log, measure_misbehaving, measure_moves, measure_mqtt, measure_nats,
+    measure_neighbours, measure_planner, measure_publish, measure_queues, measure_recovery, measure_schemas,
+    measure_sizing, measure_stored_forms, measure_subjects, measure_versus,
 };
 
 /// What can be measured.
@@ -92,6 +92,7 @@ struct Arguments {
 enum Command {
     Versus(VersusArguments),
     Neighbours(NeighboursArguments),
+    Sizing(SizingArguments),
 }
 
 fn main() -> ExitCode {
@@ -99,6 +100,10 @@ fn main() -> ExitCode {
     let outcome = match &arguments.command {
         Some(Command::Versus(versus)) => compare(versus).map(|()| true),
         Some(Command::Neighbours(neighbours)) => measure_neighbours(neighbours).map(|report| {
+            print!("{report}");
+            true
+        }),
+        Some(Command::Sizing(sizing)) => measure_sizing(sizing).map(|report| {
             print!("{report}");
             true
         }),

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::Failure;
-use crate::neighbours::report::Waits;
+use crate::waits::Waits;
 
 const INTERVAL: Duration = Duration::from_millis(2);
 const BLOCK: [u8; 4096] = [1; 4096];

@@ -8,6 +8,7 @@ use liftbridge_commitlog::{DiskVolume, Volume as _};
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
+use crate::directory::{file_bytes, files_below};
 use crate::go_program::{GoProgram, run_step};
 use crate::process::ServerProcess;
 use crate::{Failure, directory};
@@ -176,14 +177,4 @@ fn log_bytes_below(data: &Path) -> u64 {
         path.contains(".log") && !path.contains(STEADY_TOPIC)
     };
     files_below(data).iter().filter(is_counted).map(|file| file_bytes(file)).sum()
-}
-
-/// The server removes files meanwhile, and those count as empty.
-fn file_bytes(file: &Path) -> u64 {
-    file.metadata().map_or(0, |metadata| metadata.len())
-}
-
-fn files_below(folder: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-    paths.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect()
 }

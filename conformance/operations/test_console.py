@@ -85,7 +85,7 @@ def test_a_queue_shows_its_dead_letters_as_text_and_replays_them(page, server):
         expect(cell(page, text)).to_be_visible()
     press(page, "Replay all")
     press(page, "Replay")
-    expect(page.get_by_text("Messages that the queue has again: 1.")).to_be_visible()
+    expect(page.get_by_text("Messages returned to the queue: 1.")).to_be_visible()
     expect(page.get_by_text("No dead letter waits.")).to_be_visible()
     assert server.admin("queues", "work", "billing", "--count", "1", "--exec", "cat") == b"rain"
 

@@ -79,7 +79,7 @@ def test_the_form_encodes_values_and_their_letters_are_decoded_replayed_and_disc
     user.fill("Type its name", "billing")
     user.press("Discard all")
     user.sees("No dead letter waits.")
-    user.sees_column("Partitions", "Waiting", ["1"])
+    user.sees_column("Partitions", "Retrying", ["1"])
 
 
 def test_the_age_of_a_message_that_cannot_be_read_is_unknown(page, server):  # noqa: F811

@@ -256,7 +256,7 @@ impl Links {
             if queue.settings().is_local && queue.streams.contains_key(stream) {
                 let text = format!(
                     "{stream}  the queue `{}` passes over the jobs of `{link}`. If that cluster is lost, no queue runs \
-                     its open jobs: see \"Rebuild a lost cluster\" in links.md",
+                     its unfinished jobs: see \"Rebuild a lost cluster\" in links.md",
                     queue.name
                 );
                 let group = queue_label(queue.name.as_str());

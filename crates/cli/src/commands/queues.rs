@@ -107,7 +107,8 @@ pub(crate) struct SettingArguments {
     /// With read_uncommitted, it also delivers the messages of open and aborted transactions.
     #[arg(long, value_parser = ["read_committed", "read_uncommitted"])]
     isolation: Option<String>,
-    /// The most messages of one partition that are delivered and not done: 1 to 100000, which a new queue has.
+    /// The most pending messages of one partition, which are delivered and not done: 1 to 100000, which a new queue
+    /// has.
     #[arg(long, value_name = "COUNT")]
     open_max: Option<String>,
     /// The stream for messages that have failed for good, or drop. A new queue has QUEUE.dead.

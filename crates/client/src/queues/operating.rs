@@ -212,7 +212,7 @@ pub struct DeadLetter {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Replayed {
-    /// How many messages the queue has again.
+    /// How many messages were returned to the queue.
     pub replayed_count: u64,
     /// How many were published to their streams again.
     pub published_count: u64,

@@ -165,7 +165,7 @@ async fn the_number_of_workers_is_unknown_while_their_leader_does_not_answer() {
         assert_eq!(queue.get(figure), Some(&serde_json::Value::Null), "{queue}");
     }
     let described = run(other, "queues describe billing").await;
-    assert!(described.lines().any(|line| line.starts_with("members") && line.ends_with("unknown")), "{described}");
+    assert!(described.lines().any(|line| line.starts_with("workers") && line.ends_with("unknown")), "{described}");
     let row = described.lines().find(|line| line.trim_start().starts_with("orders")).expect("a row for the partition");
-    assert_eq!(row.split_whitespace().nth(3), Some("?"), "the column `GIVEN` of {described}");
+    assert_eq!(row.split_whitespace().nth(3), Some("?"), "the column `IN-FLIGHT` of {described}");
 }

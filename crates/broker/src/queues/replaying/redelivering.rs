@@ -1,4 +1,4 @@
-//! Replays the letters of one part of a dead letter stream, and marks those whose messages the queue has again.
+//! Replays the letters of one part of a dead letter stream, and marks those whose messages are back in the queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

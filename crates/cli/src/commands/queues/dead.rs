@@ -294,7 +294,7 @@ pub(super) async fn replay(arguments: ReplayArguments, client: &Client, output: 
 
 impl ReplayView {
     fn text(&self, publishes: bool) -> String {
-        let mut text = format!("messages that the queue has again: {}\n", self.replayed);
+        let mut text = format!("messages returned to the queue: {}\n", self.replayed);
         if publishes {
             text += &format!("messages that were published again: {}\n", self.published);
         }

@@ -16,11 +16,11 @@ const COLUMNS: [&str; 15] = [
     "STREAM",
     "PARTITION",
     "BACKLOG",
-    "GIVEN",
-    "WAITING",
-    "LEAVING",
+    "IN-FLIGHT",
+    "RETRYING",
+    "DEAD-LETTERING",
     "OLDEST",
-    "OPEN-FOR",
+    "PENDING-FOR",
     "ACKED",
     "DEAD",
     "DROPPED",
@@ -144,7 +144,7 @@ impl QueueView {
         });
         let troubles = self.troubles.iter().cloned().chain(of_partitions).map(|trouble| line("trouble", &trouble));
         let skipped = self.skipped_jobs.map(|count| line("skipped jobs", &count.to_string())).unwrap_or_default();
-        let head = [line("queue", &self.definition.queue), self.definition.text(), line("members", &members), skipped]
+        let head = [line("queue", &self.definition.queue), self.definition.text(), line("workers", &members), skipped]
             .concat();
         format!(
             "{head}{}\n{}",

@@ -63,7 +63,7 @@ const opener = (text, open) => button(text || "–", open, { class: "link wraps"
 
 /** @param {string} queue @param {string} verb @param {object} choice @param {Element} outcome */
 async function treat(queue, verb, choice, outcome) {
-  const text = verb === "Replay" ? "Messages that the queue has again" : "Discarded letters";
+  const text = verb === "Replay" ? "Messages returned to the queue" : "Discarded letters";
   const sum = { done: 0, kept: 0, obstacle: "", next: null };
   do {
     const part = await post(`${queuePath(queue)}/${verb.toLowerCase()}`, { ...choice, from: sum.next });

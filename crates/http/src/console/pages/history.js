@@ -12,7 +12,7 @@ const WORDS = {
   stream: { lag: "Worst lag in messages", waiting: "Of its groups and queues", out: "Delivered" },
   liftbridge: GROUP,
   kafka: GROUP,
-  queue: { lag: "Backlog and open messages", waiting: "Not done", out: "Done" },
+  queue: { lag: "Backlog and pending messages", waiting: "Not done", out: "Done" },
 };
 
 /** @param {import("./app.js").Visit} visit @param {keyof typeof WORDS} kind @param {string} name */

@@ -18,7 +18,7 @@ const FIELDS = {
   retry: ["Delays of retries", "1s,10s,1m,10m"],
   order: ["Order: none or key", "none"],
   start: ["Start: earliest, new or a time", "earliest"],
-  "open-max": ["Most open messages", "100000"],
+  "open-max": ["Most pending messages", "100000"],
   "dead-letter": ["Dead letter stream, or drop", "NAME.dead"],
 };
 
@@ -61,7 +61,7 @@ export function changes(visit, { name, streams, settings, paused, member_count, 
   const pause = () => ask(`${verb}: ${name}`, verb, () => patch({ settings: { paused: !paused } }), effect);
   const remove = () => {
     const action = () => send("DELETE", queuePath(name)).then(() => (location.hash = address("groups")));
-    const loss = `The queue forgets which messages are done. Backlog: ${figure(backlog)}. Open: ${figure(open)}.`;
+    const loss = `The queue forgets which messages are done. Backlog: ${figure(backlog)}. Pending: ${figure(open)}.`;
     const stays = note("The messages and the dead letters stay in their streams.");
     askForName("Delete", "queue", name, action, note(loss, "warn"), unfinished("They never run."), stays);
   };

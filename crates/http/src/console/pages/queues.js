@@ -18,14 +18,14 @@ const BACKLOG = [
   number("Delayed", "delayed"),
   number("Blocked", "blocked"),
 ];
-const OLDEST = number("Oldest open", "open_seconds", duration);
+const OLDEST = number("Pending for", "open_seconds", duration);
 
 /** @type {Column[]} */
 const SUMMARY = [
   ["State", state],
   number("Workers", "member_count"),
   ...BACKLOG,
-  number("Open", "open"),
+  number("Pending", "open"),
   OLDEST,
   number("Dead so far", "dead"),
 ];
@@ -44,9 +44,9 @@ const PARTITIONS = [
   number("Partition", "partition", String),
   number("First not done", "oldest", String),
   ...BACKLOG,
-  number("Given", "given"),
-  number("Waiting", "waiting"),
-  number("Leaving", "leaving"),
+  number("In flight", "given"),
+  number("Retrying", "waiting"),
+  number("Dead-lettering", "leaving"),
   OLDEST,
 ];
 

@@ -1,5 +1,6 @@
-# The quick tier for each pull request, and the full tier for the main branch. Each night, and for each tag such as
-# v0.1.4: the release tier, fresh seeds, and the files of a release. Nothing is published: they are artifacts of the run.
+# The quick tier for each pull request, and the full tier for the main branch. Both build the site. Each night, and for
+# each tag such as v0.1.4: the release tier, a rolling upgrade, fresh seeds, and the files of a release. Nothing is
+# published: the site and the files are artifacts of the run.
 name: CI
 
 on:
@@ -25,7 +26,7 @@ defaults:
 jobs:
   checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: 150
+    timeout-minutes: 240
     # The suites use Debian's packages. The tests of the Compose files make network namespaces, which needs privileges.
     container:
       image: rust:1.100.1-bookworm
@@ -76,7 +77,16 @@ jobs:
           if git cat-file -e "${BASE}^{commit}"; then bash .ci/run --full --base "${BASE}"; else bash .ci/run --release; fi
       - name: Release tier
         if: github.ref_type == 'tag' || github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-        run: bash .ci/run --release
+        run: |
+          bash .ci/run --release
+          # This commit is release 0.1.3.
+          cargo xtask upgrade-test --from 0fd97a57
+      - name: Keep the site, which every tier builds
+        uses: actions/upload-artifact@v4
+        with:
+          name: site
+          path: target/site/html/
+          if-no-files-found: error
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
@@ -190,3 +200,21 @@ jobs:
         with:
           name: liftbridge-aarch64-apple-darwin
           path: dist/
+
+  release:
+    name: all release files, with one list of checksums
+    needs: [release-linux, release-macos]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/download-artifact@v5
+        with:
+          pattern: liftbridge-*
+          path: platforms
+      - run: bash .ci/collect-release release platforms/*
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release
+          path: release/
+          if-no-files-found: error

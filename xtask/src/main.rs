@@ -60,6 +60,8 @@ enum Command {
     Site(site::SiteArguments),
     /// Checks the conventions that no lint knows: module docs, sizes, sleeps in tests, impure calls in pure crates.
     Tidy,
+    /// Copies the files of `examples` into the pages of the manual that show them.
+    CopyExamples,
     /// Runs linters and type checkers on new Python, Go, shell and JavaScript files. Needs their tools, shellcheck and
     /// actionlint, which checks the workflows of GitHub.
     Lint,
@@ -100,6 +102,7 @@ fn main() -> ExitCode {
         Command::Dist(arguments) => dist::run(&arguments),
         Command::Site(arguments) => site::run(&arguments),
         Command::Tidy => tidy::run(),
+        Command::CopyExamples => tidy::copy_examples(),
         Command::Lint => lint::run(),
         Command::Bench(arguments) => bench::run(&arguments),
         Command::Sim(arguments) => sim::run(&arguments),

@@ -15,6 +15,7 @@ use std::{fs, io};
 
 use clap::Args;
 
+use crate::tidy::is_page;
 use crate::tidy::links::targets;
 use crate::workspace::{Failure, root, run as run_command, target_directory};
 
@@ -52,7 +53,7 @@ fn prepare(book: &Path) -> io::Result<()> {
         copy.parent().map_or(Ok(()), fs::create_dir_all)?;
         fs::copy(root.join(file), copy)?;
     }
-    for name in ["book.toml", "site.css"] {
+    for name in ["book.toml", "site.css", "site.js"] {
         fs::copy(root.join("docs").join(name), book.join(name))?;
     }
     fs::write(book.join("src/SUMMARY.md"), contents::summary(&root, &files)?)
@@ -75,8 +76,4 @@ fn reachable_files(root: &Path) -> io::Result<BTreeSet<PathBuf>> {
 fn linked_file(root: &Path, page: &Path, target: &str) -> Option<PathBuf> {
     let file = root.join(page).with_file_name(target.split('#').next()?).canonicalize().ok()?;
     file.strip_prefix(root).ok().map(Path::to_owned)
-}
-
-fn is_page(file: &Path) -> bool {
-    file.extension().is_some_and(|extension| extension == "md")
 }

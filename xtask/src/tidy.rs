@@ -2,9 +2,10 @@
 //! `ratchet` the size limits with their exceptions.
 
 mod bindings;
+mod examples;
 mod functions;
-mod guide_size;
 pub(crate) mod links;
+mod manual_size;
 mod mask;
 mod ratchet;
 mod rules;
@@ -16,7 +17,7 @@ use std::path::{Path, PathBuf};
 
 use crate::workspace::{Failure, root};
 use bindings::TupleBindings;
-use guide_size::GuideSize;
+use manual_size::ManualSize;
 use ratchet::Ratchet;
 use source::Source;
 
@@ -35,15 +36,18 @@ pub(crate) fn run() -> Result<(), Failure> {
     let mut ratchet =
         Ratchet::parse(&ratchet_text).map_err(|line| Failure(format!("{RATCHET}: cannot read `{line}`")))?;
     let mut bindings = TupleBindings::default();
-    let mut guide_size = GuideSize::default();
+    let mut manual_size = ManualSize::default();
     let mut findings = Vec::new();
     for path in source_files(&root).map_err(failed)? {
         let name = path.strip_prefix(&root).unwrap_or(&path).to_string_lossy().into_owned();
         let text = fs::read_to_string(&path).map_err(failed)?;
-        if path.extension().is_some_and(|extension| extension == "md") {
+        if is_page(&path) {
             findings.extend(rules::check_document(&name, &text));
             findings.extend(links::check(&root, &name, &text));
-            guide_size.add(&name, &text);
+            if examples::refreshed(&path, &text) != text {
+                findings.push(format!("{name}: an example differs from its file: run `cargo xtask copy-examples`"));
+            }
+            manual_size.add(&name, &text);
             continue;
         }
         let source = Source::new(&name, text);
@@ -52,9 +56,26 @@ pub(crate) fn run() -> Result<(), Failure> {
         findings.extend(bindings.check(&source));
     }
     findings.extend(bindings.total());
-    findings.extend(guide_size.finding());
+    findings.extend(manual_size.findings());
     findings.extend(ratchet.unused());
     if findings.is_empty() { Ok(()) } else { Err(Failure(format!("tidy\n  {}", findings.join("\n  ")))) }
+}
+
+/// Copies the files of `examples` into the pages that show them.
+pub(crate) fn copy_examples() -> Result<(), Failure> {
+    let failed = |error: io::Error| Failure(format!("cannot copy the examples into the manual: {error}"));
+    for page in source_files(&root()).map_err(failed)?.iter().filter(|path| is_page(path)) {
+        let text = fs::read_to_string(page).map_err(failed)?;
+        let refreshed = examples::refreshed(page, &text);
+        if refreshed != text {
+            fs::write(page, refreshed).map_err(failed)?;
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn is_page(file: &Path) -> bool {
+    file.extension().is_some_and(|extension| extension == "md")
 }
 
 /// Rust sources and documents, always in the same order.

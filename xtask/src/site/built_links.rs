@@ -1,5 +1,5 @@
 //! Checks the links of the built site. `tidy` checks those of the Markdown, but mdBook has its own rules for anchors,
-//! has no pages for folders, and only warns of an example that it cannot include.
+//! and has no pages for folders.
 
 use std::path::Path;
 use std::{fs, io};
@@ -21,9 +21,6 @@ pub(super) fn check(folder: &Path) -> io::Result<Vec<String>> {
 
 fn problems_of(page: &Path, html: &str) -> Vec<String> {
     let mut problems = Vec::new();
-    if html.contains("{{#include") {
-        problems.push("an example was not included: the page must also link to its file".to_owned());
-    }
     let starts = ["<a href=\"", "<img src=\""].into_iter().flat_map(|tag| html.split(tag).skip(1));
     for target in starts.filter_map(|rest| rest.split('"').next()).filter(|target| !target.contains(':')) {
         let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
@@ -42,10 +39,10 @@ mod tests {
     use crate::workspace::root;
 
     #[test]
-    fn a_folder_a_missing_anchor_and_a_missing_example_are_found() {
+    fn a_folder_a_missing_anchor_and_a_missing_picture_are_found() {
         let page = root().join("index.html");
         assert_eq!(problems_of(&page, r#"<a href="LICENSE"><a href="https://b.example">"#), [""; 0]);
-        for html in [r#"<a href="docs">"#, r#"<a href="LICENSE#a">"#, r#"<img src="a.png">"#, "{{#include a.py}}"] {
+        for html in [r#"<a href="docs">"#, r#"<a href="LICENSE#a">"#, r#"<img src="a.png">"#] {
             assert_eq!(problems_of(&page, html).len(), 1, "{html}");
         }
     }

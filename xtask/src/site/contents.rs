@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::{is_page, linked_file};
+use super::linked_file;
+use crate::tidy::is_page;
 use crate::tidy::links::{INDEX, INTERNALS_INDEX};
 
 /// A line of an index such as `- [Queues](queues.md): retries and dead letters`.

@@ -1,6 +1,6 @@
 """Sends the same random requests to Liftbridge and to Apache Kafka, and compares the answers.
 
-The differences that stay are in `docs/kafka.md` and `docs/internals/kafka.md`. `KNOWN` marks each place that
+The differences that stay are in `docs/kafka.md` and `docs/reference/kafka.md`. `KNOWN` marks each place that
 allows one. CI runs fixed seeds, and `--full` new ones. `SEED=N` repeats one.
 """
 

@@ -95,7 +95,7 @@ pub struct LinkedStream {
     pub facts: Vec<LinkFact>,
 }
 
-/// One thing that a change of links has done, or that their status reports. `docs/internals/links.md` lists the kinds
+/// One thing that a change of links has done, or that their status reports. `docs/reference/links.md` lists the kinds
 /// and their fields. A field that does not apply is `None`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

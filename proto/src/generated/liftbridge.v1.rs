@@ -14522,7 +14522,7 @@ pub struct WriteMarkersAnswer {
     #[prost(message, repeated, tag = "1")]
     pub missing: ::prost::alloc::vec::Vec<TransactionParticipant>,
 }
-/// Heads and pages have the bytes that `__queues` stores (docs/internals/log-format.md).
+/// Heads and pages have the bytes that `__queues` stores (docs/internals/queues.md).
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueStateChange {
     #[prost(bytes = "bytes", tag = "1")]
@@ -21714,7 +21714,7 @@ pub struct ChangeLinkResponse {
     #[prost(message, repeated, tag = "3")]
     pub facts: ::prost::alloc::vec::Vec<LinkFact>,
 }
-/// One thing that a command has done, or that the status reports. docs/internals/links.md lists the kinds.
+/// One thing that a command has done, or that the status reports. docs/reference/links.md lists the kinds.
 /// A field that does not apply is empty or absent.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LinkFact {

@@ -183,10 +183,10 @@ async fn visit(user: &mut User<'_>, sizes: &[usize]) -> Vec<String> {
     failures
 }
 
-/// The sum in the section "Memory" of `docs/internals/limits.md`, without the parts that this row has no use for.
+/// The sum in the section "Memory" of `docs/reference/limits.md`, without the parts that this row has no use for.
 fn memory_bound(form: &Form, row: &Row, connections: usize) -> u64 {
     // With `include_str!`, each edit of the page would compile the system tests again.
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/internals/limits.md")).unwrap();
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/limits.md")).unwrap();
     let manual = page.split_once("\n## Memory\n").unwrap().1;
     let part = |words: &str, bytes: u64| {
         assert!(manual.contains(words), "the manual's sum no longer has {words:?}");

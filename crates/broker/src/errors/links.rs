@@ -70,7 +70,7 @@ impl From<LevelNotReached> for LinkError {
 
 macro_rules! refusals {
     ($($(#[$doc:meta])* $refusal:ident = $reason:literal,)*) => {
-        /// The kinds of [`LinkError::Refused`]. `docs/internals/links.md` lists them for users.
+        /// The kinds of [`LinkError::Refused`]. `docs/reference/links.md` lists them for users.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum LinkRefusal {
             $($(#[$doc])* $refusal,)*

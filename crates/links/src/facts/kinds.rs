@@ -4,7 +4,7 @@ use liftbridge_proto::v1::LinkFact;
 
 macro_rules! kinds {
     ($($kind:ident = $name:literal,)*) => {
-        /// What a fact is about. `docs/internals/links.md` lists the fields of each kind.
+        /// What a fact is about. `docs/reference/links.md` lists the fields of each kind.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(crate) enum FactKind {
             $($kind,)*

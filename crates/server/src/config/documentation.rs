@@ -118,8 +118,8 @@ mod tests {
 
     #[test]
     fn the_list_of_limits_has_the_defaults_of_its_settings() {
-        let pages = [page("reference/limits.md"), page("internals/limits.md")];
-        let rows = pages.iter().flat_map(|page| page.lines()).map(|row| Vec::from_iter(row.split(" | ")));
+        let page = page("reference/limits.md");
+        let rows = page.lines().map(|row| Vec::from_iter(row.split(" | ")));
         let mut compared = 0;
         for row in rows.filter(|cells| cells.len() > 3 && cells[1].starts_with('`') && cells[2].starts_with('`')) {
             let key = crate::config::keys::find(row[2].trim_matches('`'));

@@ -62,10 +62,10 @@ fn each_call_has_a_row_and_each_row_has_a_call() {
 
 #[test]
 fn each_bound_is_a_limit_of_the_manual() {
-    let manual = ["docs/reference/limits.md", "docs/internals/limits.md"].map(read).concat();
+    let manual = read("docs/reference/limits.md");
     let mut limits = Vec::from_iter(Table::read().bounds.into_values());
     limits.retain(|limit| !manual.contains(&format!("\n| {limit} |")));
-    assert!(limits.is_empty(), "the pages about limits have no rows for {limits:?}");
+    assert!(limits.is_empty(), "the page about limits has no rows for {limits:?}");
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! So a Kafka consumer gets the producer's bytes and checksum, and nothing is decompressed for it. All other readers
-//! get the same records in our own encoding. `docs/log-format.md` has the rules of both conversions.
+//! get the same records in our own encoding. `docs/log-format.md` has the layout.
 
 mod compression;
 mod error;

@@ -10,7 +10,7 @@ use crate::state::{LinkEntry, LinkedPartition};
 /// The feature level from which a cluster may have links, or be the source of one.
 pub const LINKS_LEVEL: u32 = 15;
 
-/// The feature level from which links store what a whole application needs for a failover. `docs/internals/upgrades.md`
+/// The feature level from which links store what a whole application needs for a failover. `docs/reference/upgrades.md`
 /// lists it.
 pub const FAILOVER_LEVEL: u32 = 18;
 

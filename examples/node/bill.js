@@ -1,4 +1,4 @@
-// Bills the orders as a worker of a queue. It uses HTTP, because KafkaJS has no share consumer.
+// Bills the orders as a worker of a queue. It uses HTTP, because our client has no share consumer.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { HTTP } from './addresses.js';

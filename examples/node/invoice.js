@@ -1,67 +1,59 @@
 // Writes exactly one invoice for each order, in a transaction.
 
-import { once } from 'node:events';
-import { Kafka, logLevel } from 'kafkajs';
+import { Consumer, Producer, compatibilityPartitioner } from '@platformatic/kafka';
 import { BROKERS } from './addresses.js';
 
-// By default, KafkaJS gives up after about ten seconds. A restart or a failover can take longer.
-const retry = { retries: 60, maxRetryTime: 1000 };
-const kafka = new Kafka({ brokers: BROKERS, retry, logLevel: logLevel.ERROR });
-
-// Run only one copy of this program. KafkaJS does not tell the server which member of the
-// group commits, so two copies with different ids could both invoice an order in a rebalance.
-const producer = kafka.producer({ transactionalId: 'shop-invoicing-1', idempotent: true });
-const groupId = 'shop-invoicing';
-
-/** @param {import('kafkajs').EachMessagePayload} order */
-async function writeInvoice({ topic, partition, message }) {
-  const { customer, cents } = JSON.parse(String(message.value));
-  const value = JSON.stringify({ customer, cents });
-  const partitions = [{ partition, offset: String(BigInt(message.offset) + 1n) }];
-  // The invoice and the group's position are committed together or not at all.
-  const transaction = await producer.transaction();
-  await transaction.send({ topic: 'shop-invoices', messages: [{ key: message.key, value }] });
-  await transaction.sendOffsets({ consumerGroupId: groupId, topics: [{ topic, partitions }] });
-  await transaction.commit();
-  console.log(`invoiced ${customer}`);
-}
-
-/**
- * KafkaJS would retry the order, although a commit that was not answered may have succeeded.
- * Exiting is safe, because the next run continues after the last commit.
- * @param {Error} error
- */
-function exit(error) {
-  console.error(error);
-  process.exit(1);
-}
+// One retry a second outlasts a restart. After a failover, the client can fail to find the
+// group's server and give up, so have a supervisor restart this program.
+const client = { clientId: 'shop', bootstrapBrokers: BROKERS, retries: 60 };
 
 /**
  * @param {number} limit
  * @param {AbortSignal} stop
  */
 export async function invoice(limit, stop) {
-  const stopped = once(stop, 'abort');
-  await producer.connect();
-  // The first transaction ends any that an earlier run left open. That must precede reading.
-  await (await producer.transaction()).abort();
-  const consumer = kafka.consumer({ groupId, sessionTimeout: 10_000, maxWaitTimeInMs: 500 });
-  consumer.on(consumer.events.CRASH, ({ payload }) => {
-    if (!payload.restart) exit(payload.error);
+  const producer = new Producer({
+    ...client,
+    transactionalId: 'shop-invoicing-1',
+    idempotent: true,
+    producerId: -1n, // The client's default is 0, which the server refuses on a second run.
+    producerEpoch: -1,
+    partitioner: compatibilityPartitioner, // The default does not hash keys as Java does.
+    timeout: 60_000, // The server aborts a transaction that takes longer.
   });
-  await consumer.connect();
-  await consumer.subscribe({ topics: ['shop-orders'], fromBeginning: true });
-  let invoiced = 0;
-  const finished = new Promise((resolve) => {
-    consumer.run({
-      autoCommit: false,
-      eachMessage: async (order) => {
-        await writeInvoice(order).catch(exit);
-        if (++invoiced >= limit) resolve(invoiced);
-      },
-    }).catch(exit);
-  });
-  await Promise.race([finished, stopped]);
-  await consumer.disconnect();
-  await producer.disconnect();
+  const groupId = 'shop-invoicing';
+  const consumer = new Consumer({ ...client, groupId, sessionTimeout: 10_000, maxWaitTime: 500 });
+  try {
+    // Beginning a transaction ends any that an earlier run left open. That must precede reading.
+    await (await producer.beginTransaction()).cancel();
+    const orders = await consumer.consume({
+      topics: ['shop-orders'],
+      mode: 'committed',
+      fallbackMode: 'earliest',
+      autocommit: false,
+    });
+    if (stop.aborted) return;
+    stop.addEventListener('abort', () => orders.close());
+    // In a rebalance, the client reads the group's position without waiting for an open
+    // transaction, so an order can arrive twice. Skip it, and run only one copy of this program.
+    const lastOffsets = new Map();
+    let invoiced = 0;
+    for await (const message of orders) {
+      if (message.offset <= (lastOffsets.get(message.partition) ?? -1n)) continue;
+      const { customer, cents } = JSON.parse(String(message.value));
+      const value = Buffer.from(JSON.stringify({ customer, cents }));
+      // The invoice and the group's position are committed together or not at all.
+      // An error ends the program, and the next run continues after the last commit.
+      const transaction = await producer.beginTransaction();
+      await transaction.send({ messages: [{ topic: 'shop-invoices', key: message.key, value }] });
+      await transaction.addConsumer(consumer);
+      await transaction.addOffset(message);
+      await transaction.commit();
+      lastOffsets.set(message.partition, message.offset);
+      console.log(`invoiced ${customer}`);
+      if (++invoiced >= limit) break;
+    }
+  } finally {
+    await Promise.all([consumer.close(true), producer.close()]);
+  }
 }

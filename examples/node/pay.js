@@ -1,12 +1,7 @@
 // Writes a payment as Avro, with its schema in the registry, and reads it back.
 
-import { SchemaRegistry, SchemaType } from '@kafkajs/confluent-schema-registry';
-import { Kafka, logLevel } from 'kafkajs';
+import { ConfluentSchemaRegistry, Consumer, Producer } from '@platformatic/kafka';
 import { BROKERS, HTTP } from './addresses.js';
-
-// By default, KafkaJS gives up after about ten seconds. A restart or a failover can take longer.
-const retry = { retries: 60, maxRetryTime: 1000 };
-const kafka = new Kafka({ brokers: BROKERS, retry, logLevel: logLevel.ERROR });
 
 const topic = 'shop-payments';
 const schema = JSON.stringify({
@@ -15,41 +10,36 @@ const schema = JSON.stringify({
   fields: [{ name: 'customer', type: 'string' }, { name: 'cents', type: 'long' }],
 });
 
-/** @param {Buffer} value */
-async function write(value) {
-  const producer = kafka.producer({ idempotent: true });
-  await producer.connect();
-  const sending = producer.send({ topic, messages: [{ partition: 0, value }] });
-  const [ack] = await sending.finally(() => producer.disconnect());
-  return String(ack.baseOffset);
-}
-
-/** @param {string} offset */
-async function read(offset) {
-  // KafkaJS can read only in a group. This one commits nothing.
-  const consumer = kafka.consumer({ groupId: 'shop-paying', maxWaitTimeInMs: 500 });
-  await consumer.connect();
-  await consumer.subscribe({ topics: [topic], fromBeginning: true });
-  return new Promise((resolve, reject) => {
-    consumer.on(consumer.events.CRASH, ({ payload }) => {
-      if (!payload.restart) reject(payload.error);
-    });
-    consumer.run({
-      autoCommit: false,
-      eachMessage: async ({ partition, message }) => {
-        if (partition === 0 && message.offset === offset) resolve(message.value);
-      },
-    }).catch(reject);
-    consumer.seek({ topic, partition: 0, offset });
-  }).finally(() => consumer.disconnect());
+/** The client only fetches schemas, so this registers ours and returns its id. */
+async function register() {
+  const response = await fetch(`${HTTP}/subjects/${topic}-value/versions`, {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify({ schema }),
+  });
+  if (!response.ok) throw new Error(await response.text());
+  return (await response.json()).id;
 }
 
 export async function pay() {
-  const registry = new SchemaRegistry({ host: HTTP });
-  const subject = 'shop-payments-value';
-  const { id } = await registry.register({ type: SchemaType.AVRO, schema }, { subject });
-  const offset = await write(await registry.encode(id, { customer: 'ada', cents: 450 }));
-  // A reader needs no copy of the schema, because each value begins with the schema's id.
-  const payment = await registry.decode(await read(offset));
-  console.log(`decoded a payment of ${payment.cents} cents by ${payment.customer}`);
+  const metadata = { schemas: { value: await register() } };
+  /** @type {ConfluentSchemaRegistry<Buffer, { customer: string, cents: number }>} */
+  const registry = new ConfluentSchemaRegistry({ url: HTTP });
+  // The client retries once a second, so this outlasts a restart or a failover.
+  const client = { clientId: 'shop', bootstrapBrokers: BROKERS, retries: 60, registry };
+  const producer = new Producer({ ...client, idempotent: true });
+  // The client's reader always joins a group. This one commits nothing.
+  const consumer = new Consumer({ ...client, groupId: 'shop-paying', autocommit: false });
+  try {
+    const value = { customer: 'ada', cents: 450 };
+    const { offsets } = await producer.send({ messages: [{ topic, value, metadata }] });
+    const payments = await consumer.consume({ topics: [topic], mode: 'manual', offsets });
+    // A reader needs no copy of the schema, because each value begins with the schema's id.
+    for await (const { value: payment } of payments) {
+      console.log(`decoded a payment of ${payment.cents} cents by ${payment.customer}`);
+      break;
+    }
+  } finally {
+    await Promise.all([consumer.close(true), producer.close()]);
+  }
 }

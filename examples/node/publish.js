@@ -1,11 +1,7 @@
 // Publishes three orders. The second has an amount that cannot be billed.
 
-import { Kafka, logLevel } from 'kafkajs';
+import { Producer, compatibilityPartitioner, stringSerializers } from '@platformatic/kafka';
 import { BROKERS } from './addresses.js';
-
-// By default, KafkaJS gives up after about ten seconds. A restart or a failover can take longer.
-const retry = { retries: 60, maxRetryTime: 1000 };
-const kafka = new Kafka({ brokers: BROKERS, retry, logLevel: logLevel.ERROR });
 
 export const ORDERS = [
   { customer: 'ada', item: 'tea', cents: 450 },
@@ -14,17 +10,18 @@ export const ORDERS = [
 ];
 
 export async function publish() {
-  // With idempotence, the client's retries store no order twice.
-  const producer = kafka.producer({ idempotent: true });
-  await producer.connect();
-  try {
-    for (const order of ORDERS) {
-      const message = { key: order.customer, value: JSON.stringify(order) };
-      // This waits for the server's ack, and throws if the server refuses the order.
-      await producer.send({ topic: 'shop-orders', messages: [message] });
-    }
-  } finally {
-    await producer.disconnect();
-  }
+  const producer = new Producer({
+    clientId: 'shop',
+    bootstrapBrokers: BROKERS,
+    serializers: stringSerializers,
+    idempotent: true, // This implies acks=all, and a retry stores no order twice.
+    retries: 60, // One a second, to outlast a restart or a failover.
+    partitioner: compatibilityPartitioner, // The default does not hash keys as Java does.
+  });
+  const messages = ORDERS.map((order) => (
+    { topic: 'shop-orders', key: order.customer, value: JSON.stringify(order) }
+  ));
+  // This waits for the server's acks, and throws if the server refuses an order.
+  await producer.send({ messages }).finally(() => producer.close());
   console.log(`published ${ORDERS.length} orders`);
 }

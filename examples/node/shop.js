@@ -50,5 +50,3 @@ const limit = chosen.length > 0 ? Infinity : ORDERS.length;
 for (const name of chosen.length > 0 ? chosen : Object.keys(STEPS)) {
   if (!stop.signal.aborted) await STEPS[name](limit, stop.signal);
 }
-// After a reconnect, KafkaJS can keep the process alive although all its clients are closed.
-process.exit(0);

@@ -2,8 +2,7 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::thread;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -36,8 +35,8 @@ pub struct SizingArguments {
     /// How long a producer waits to fill a batch, like Kafka's `linger.ms`.
     #[arg(long, default_value_t = 5)]
     linger_ms: u32,
-    /// The length of a round.
-    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=3600))]
+    /// The length of a round. The client gives up after ten minutes.
+    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=300))]
     seconds: u32,
     /// How often the load is measured, each time on new servers.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
@@ -91,23 +90,28 @@ fn measure_round(arguments: &SizingArguments, program: &Path, franz: &GoProgram)
         "-address={address} -topic=load -partitions={partitions} -replicas={SERVERS} -messages={messages} \
          -rate={rate} -size={size} -producers={producers} -linger={linger_ms}ms"
     );
-    let run = |step| {
+    let client = || {
         let mut command = Command::new(franz.path());
         command.args(flags.split_whitespace());
-        run_step(command, step)
+        command
     };
-    run("create")?;
+    run_step(client(), "create")?;
     // No round pays for what was left unwritten before it.
     rustix::fs::sync();
     let idle_kib = servers.iter().map(ServerProcess::resident_kib).collect::<Result<Vec<_>, _>>()?;
     let times_before = servers.iter().map(ServerProcess::processor_time).collect::<Result<Vec<_>, _>>()?;
     let began = Instant::now();
-    let published = thread::scope(|scope| {
-        let consumer = scope.spawn(|| run("read"));
-        let published = run("publish")?;
-        consumer.join().map_err(|_| "the consumer has panicked")??;
-        Ok::<_, Failure>(published)
-    })?;
+    let mut consumer = client().arg("read").stdout(Stdio::null()).spawn()?;
+    let published = run_step(client(), "publish");
+    if published.is_err() {
+        // It would wait for messages that never come.
+        consumer.kill()?;
+    }
+    let consumed = consumer.wait()?;
+    let published = published?;
+    if !consumed.success() {
+        return Err(format!("the consumer ended with {consumed}").into());
+    }
     let elapsed = began.elapsed();
     let usage = |(number, server): (usize, &ServerProcess)| {
         Ok(Usage {
@@ -159,7 +163,7 @@ impl fmt::Display for Report {
             highest("memory before the load, MiB", |server| server.idle_mebibytes),
             highest("memory at its peak, MiB", |server| server.peak_mebibytes),
             highest("bytes on disk for a message", |server| server.log_bytes_per_message),
-            highest("open files", |server| server.open_files),
+            highest("open files, without clients", |server| server.open_files),
         ];
         write_table(f, ["", "median of the rounds"], &rows)?;
         writeln!(f, "\nEach resource is that of the server which used most of it.")

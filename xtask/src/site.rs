@@ -34,7 +34,10 @@ pub(crate) fn run(arguments: &SiteArguments) -> Result<(), Failure> {
     prepare(&book).map_err(failed)?;
     run_command(Command::new("mdbook").arg("build").arg(&book).args(arguments.open.then_some("--open")))
         .map_err(|failure| Failure(format!("{failure}; the site needs mdBook 0.5: `cargo install mdbook`")))?;
-    let findings = built_links::check(&book.join("html")).map_err(failed)?;
+    let mut findings = built_links::check(&book.join("html")).map_err(failed)?;
+    if !fs::read_to_string(book.join("html/index.html")).map_err(failed)?.contains("id=\"mdbook-searchresults\"") {
+        findings.push("this mdBook has renamed the list of search results, which docs/site.js sorts".to_owned());
+    }
     if !findings.is_empty() {
         return Err(Failure(format!("site\n  {}", findings.join("\n  "))));
     }

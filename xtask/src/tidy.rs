@@ -44,9 +44,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         if is_page(&path) {
             findings.extend(rules::check_document(&name, &text));
             findings.extend(links::check(&root, &name, &text));
-            if examples::refreshed(&path, &text) != text {
-                findings.push(format!("{name}: an example differs from its file: run `cargo xtask copy-examples`"));
-            }
+            findings.extend(examples::problem(&path, &text).map(|problem| format!("{name}: {problem}")));
             manual_size.add(&name, &text);
             continue;
         }

@@ -7,6 +7,15 @@ use std::path::Path;
 
 use super::links::targets;
 
+/// What is wrong with the examples of the page at `path`.
+pub(super) fn problem(path: &Path, text: &str) -> Option<&'static str> {
+    let refreshed = refreshed(path, text);
+    if refreshed.contains("{{#include") {
+        return Some("an `include` shows no code: link to the example, as CONTRIBUTING.md says");
+    }
+    (refreshed != text).then_some("an example differs from its file: run `cargo xtask copy-examples`")
+}
+
 /// The text of the page at `path`, with the present content of each example's file in its block.
 pub(super) fn refreshed(path: &Path, text: &str) -> String {
     let mut parts = Vec::from_iter(text.split("```").map(str::to_owned));
@@ -40,6 +49,9 @@ mod tests {
         let code = fs::read_to_string(root().join("examples/python/ship.py")).unwrap();
         let showing = |code: &str| format!("[ship.py](../examples/python/ship.py)\n\n```python\n{code}```\n\nMore.\n");
         assert_eq!(refreshed(&page, &showing("outdated\n")), showing(&code));
+        assert!(problem(&page, &showing("outdated\n")).is_some());
+        assert!(problem(&page, "```python\n{{#include ship.py}}\n```\n").is_some());
+        assert_eq!(problem(&page, &showing(&code)), None);
 
         let other = "Run [ship.py](../examples/python/ship.py)\n\n```sh\nls\n```\n[a](../LICENSE)\n\n```sh\nls\n```\n";
         assert_eq!(refreshed(&page, other), other);

@@ -89,7 +89,7 @@ async fn a_takeover_keeps_the_replays_and_the_way_back_hides_no_stray_letter() {
     eu.fail("orders", "stray").await;
     us.run("links takeover * --yes").await;
     us.fail("orders", "d").await;
-    assert!(us.run("queues replay billing --yes").await.contains("again: 3"));
+    assert!(us.run("queues replay billing --yes").await.contains("returned to the queue: 3"));
     us.finish("a c d").await;
 
     eu.proxy.cut(false);

@@ -142,7 +142,7 @@ async fn the_commands_work_on_any_server() {
     admin(c, &["queues", "work", "billing", "--count", "7", "--exec", script]).await.succeeded();
     until(&client, "billing", is_done).await;
     assert!(run(a, "queues dead billing").await.contains("orders/1/1"));
-    assert!(run(b, "queues replay billing --yes").await.contains("again: 1"));
+    assert!(run(b, "queues replay billing --yes").await.contains("returned to the queue: 1"));
     assert_eq!(run(a, "queues work billing --count 1 --exec cat").await, "4");
 }
 

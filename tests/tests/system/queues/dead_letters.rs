@@ -60,9 +60,9 @@ async fn a_replay_reaches_one_queue_and_a_second_death_gives_a_second_letter() {
     assert!(shop.run("queues dead billing").await.contains("bank is down"));
     assert!(shop.run("queues dead mail").await.contains("no dead letter"));
 
-    assert!(shop.run("queues replay billing --yes --reason rejected").await.contains("again: 0"));
-    assert!(shop.run("queues replay billing --yes").await.contains("again: 1"));
-    assert!(shop.run("queues replay billing --yes").await.contains("again: 0"));
+    assert!(shop.run("queues replay billing --yes --reason rejected").await.contains("returned to the queue: 0"));
+    assert!(shop.run("queues replay billing --yes").await.contains("returned to the queue: 1"));
+    assert!(shop.run("queues replay billing --yes").await.contains("returned to the queue: 0"));
     let job = next(&mut billing).await;
     assert_eq!((job.message().offset.get(), job.tries()), (0, 1));
     job.reject("no such account").await.unwrap();
@@ -160,7 +160,7 @@ async fn a_new_queue_of_an_old_name_replays_the_old_letters_only_when_asked() {
 
     let shop = shop.killed_and_started().await;
     assert_eq!(shop.waiting_letters().await, [1]);
-    assert!(shop.run("queues replay billing --yes").await.contains("again: 1"));
+    assert!(shop.run("queues replay billing --yes").await.contains("returned to the queue: 1"));
     let mut member = shop.member(2).await;
     let job = next(&mut member).await;
     assert_eq!(text(&job), "new");
@@ -239,13 +239,13 @@ async fn single_letters_are_discarded_and_replayed() {
     assert!(shop.run("queues discard billing --yes --offset 2").await.contains("discarded: 1"));
     assert!(shop.run("queues discard billing --yes --offset 2").await.contains("discarded: 0"));
     assert!(shop.run("queues discard billing --yes --offset 99").await.contains("discarded: 0"));
-    assert!(shop.run("queues replay billing --yes --offset 1").await.contains("again: 1"));
+    assert!(shop.run("queues replay billing --yes --offset 1").await.contains("returned to the queue: 1"));
     shop.reject_all(1, "wrong").await;
 
     let shop = shop.killed_and_started().await;
     assert_eq!(shop.waiting_letters().await, [0, 3, 4]);
     assert!(shop.run("queues discard billing --yes").await.contains("discarded: 3"));
-    assert!(shop.run("queues replay billing --yes").await.contains("again: 0"));
+    assert!(shop.run("queues replay billing --yes").await.contains("returned to the queue: 0"));
     assert_eq!(letters(&shop.client).await.len(), 5);
 }
 

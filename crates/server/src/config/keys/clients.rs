@@ -116,8 +116,9 @@ pub(super) const KEYS: &[Key] = &[
         "limits.subjects.bytes",
         Kind::Size(MIB, i64::MAX),
         "512MiB",
-        "Most memory for the indexes of JetStream streams. A subject counts about 150 bytes, and each further value in \
-         the history of a key about 40. At the limit, messages with new subjects are refused.",
+        "Most memory for the indexes of JetStream streams. A subject counts about 150 bytes, and 8 more for each \
+         8,192 stored messages among which it occurs. Each further value in the history of a key counts about 40. At \
+         the limit, messages with new subjects are refused.",
     ),
     works(
         "limits.history.bytes",

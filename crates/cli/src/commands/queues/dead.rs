@@ -179,7 +179,7 @@ fn cells(letter: &DeadLetter, decoded: Option<&Decoded>) -> Vec<String> {
         0 => message.offset.to_string(),
         partition => format!("{} in partition {partition}", message.offset),
     };
-    let reason = if *is_replayed { format!("{reason}, replayed or discarded") } else { reason.clone() };
+    let reason = if *is_replayed { format!("{reason} (since replayed or discarded)") } else { reason.clone() };
     let original = OriginalView::of(letter).text();
     let time = values::time_text(message.time);
     let cause = shortened(cause_in(error).as_bytes(), ERROR_CHARACTERS_MAX);

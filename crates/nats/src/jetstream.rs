@@ -18,7 +18,7 @@ pub const API_LEVEL: u32 = 2;
 
 /// Takes the calls and the acks of one client.
 pub trait ApiSession: Send {
-    /// Takes a message on a subject for which [`is_api_subject`] holds. The client may be answered on its reply
+    /// Takes a message on a subject for which `is_api_subject` holds. The client may be answered on its reply
     /// subject. If this returns a future, the caller must await it before it calls any other method.
     fn take(&mut self, client: ApiClient<'_>, message: Published<'_>) -> Option<Waiting>;
 

@@ -94,7 +94,8 @@ fn text(help: Option<&StyledStr>) -> String {
 
 #[test]
 fn the_reference_follows_the_help_texts() {
-    let (path, page) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/commands.md"), page());
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/commands.md");
+    let page = page();
     if std::fs::read_to_string(&path).ok().as_ref() != Some(&page) {
         std::fs::write(&path, page).unwrap();
         panic!("docs/reference/commands.md did not follow the help texts and was written anew: commit it");
